@@ -52,7 +52,7 @@ pub use self::{
 pub struct Options {
     /// The choices for single columns, by column name.
     pub columns: BTreeMap<String, ColumnChoice>,
-    /// The column names of a file without a header row.
+    /// The column names. They confirm a row that repeats them as the header row, and otherwise every row is data.
     pub header: Option<Vec<String>>,
     pub sheet: Option<String>,
     pub encoding: Option<String>,

@@ -24,6 +24,10 @@ mod report;
 mod times;
 #[path = "files/typed.rs"]
 mod typed;
+#[path = "files/typed_headers.rs"]
+mod typed_headers;
+#[path = "files/typed_losses.rs"]
+mod typed_losses;
 #[path = "files/typed_parts.rs"]
 mod typed_parts;
 #[path = "files/values.rs"]

@@ -2,12 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use super::vocabulary::{suggests_ids, suggests_person_id, suggests_personal_names, suggests_phone};
+use super::{
+    evidence::{Evidence, is_number},
+    vocabulary::{suggests_ids, suggests_person_id, suggests_personal_names, suggests_phone},
+};
 use crate::{
-    FileError, NumberForm,
-    file::Layout,
+    FileError,
+    file::{Layout, Reading},
     key::PhoneShape,
-    values::{WrittenDay, WrittenNumber, is_digits, is_missing},
+    values::{WrittenDay, is_missing},
 };
 
 /// Minimum length at which a field in the first row is treated as a hash or random ID rather than a column name,
@@ -60,6 +63,59 @@ pub(crate) fn find(readings: &[(u8, Vec<Vec<String>>)]) -> Result<Layout, FileEr
     best.map(|(_, layout)| layout).ok_or(FileError::NoHeader)
 }
 
+/// Like [`find`], but skips rows that could be a header or data only if the row below them clearly holds names.
+pub(super) fn find_publishable(readings: &[Reading]) -> Result<Layout, FileError> {
+    let layout = find(readings)?;
+    if doubtful_title(&layout, readings).is_none() {
+        return Ok(layout);
+    }
+    let has_id = layout
+        .headers
+        .iter()
+        .any(|field| names_people(field) || suggests_ids(field));
+    match weigh(&layout, readings) {
+        Evidence::Names => Ok(layout),
+        Evidence::None | Evidence::OutsideCategories if has_id => Ok(layout),
+        _ => Err(FileError::NoHeader),
+    }
+}
+
+/// Returns the index of the first row above the header row that could itself be a header or data.
+pub(crate) fn doubtful_title(layout: &Layout, readings: &[Reading]) -> Option<usize> {
+    let is_value =
+        |field: &String| !field.is_empty() && (is_number(field) || (field.contains('@') && !field.contains(' ')));
+    let mut above = rows_of(layout, readings).iter().take(layout.at);
+    // The rows can also be a table with one column, or with another separator.
+    let is_table = |(_, rows): &Reading| {
+        rows.get(..layout.at)
+            .is_some_and(|rows| rows.len() > 1 && rows.iter().all(|row| filled(row) > 1))
+    };
+    above
+        .position(|row| filled(row) > 1 || row.iter().any(is_value))
+        .or_else(|| (layout.at > MAX_TITLE_ROWS || readings.iter().any(is_table)).then_some(0))
+}
+
+/// Compares the header row with the first rows below it.
+pub(crate) fn weigh(layout: &Layout, readings: &[Reading]) -> Evidence {
+    Evidence::weigh(&layout.headers, &rows_below(layout, readings))
+}
+
+fn rows_of<'a>(layout: &Layout, readings: &'a [Reading]) -> &'a [Vec<String>] {
+    let reading = readings.iter().find(|(separator, _)| *separator == layout.separator);
+    reading.map_or(&[], |(_, rows)| rows)
+}
+
+fn rows_below(layout: &Layout, readings: &[Reading]) -> Vec<Vec<String>> {
+    let below = rows_of(layout, readings).iter().skip(layout.at + 1);
+    // Concatenated files repeat the header row.
+    below.filter(|row| **row != layout.headers).cloned().collect()
+}
+
+fn names_people(field: &str) -> bool {
+    let name = field.replace([' ', '-'], "_");
+    suggests_person_id(&name) || suggests_personal_names(&name)
+}
+
 fn filled(row: &[String]) -> usize {
     row.iter().filter(|field| !field.is_empty()).count()
 }
@@ -70,10 +126,6 @@ fn has_value(row: &[String], at: usize) -> bool {
 
 /// Returns whether a row is a title with several cells: it names no person column, but a fuller row below it does.
 fn precedes_header(row: &[String], below: &[Vec<String>]) -> bool {
-    let names_people = |field: &String| {
-        let name = field.replace([' ', '-'], "_");
-        suggests_person_id(&name) || suggests_personal_names(&name)
-    };
     let is_value = |field: &String| field.starts_with(|c: char| c.is_ascii_digit()) || field.contains('@');
     // A word such as `email` or `member` can also be a category, but then it recurs in its column.
     let is_unique = |at: usize, field: &String| below.iter().filter(|row| row.get(at) == Some(field)).count() == 1;
@@ -112,10 +164,7 @@ fn is_space_aligned(header: &str, rows: &[Vec<String>]) -> bool {
 
 /// Rejects a layout whose header row resembles the first rows below it.
 pub(crate) fn check_layout(layout: &Layout, readings: &[(u8, Vec<Vec<String>>)]) -> Result<(), FileError> {
-    let reading = readings.iter().find(|(separator, _)| *separator == layout.separator);
-    let below = reading.iter().flat_map(|(_, rows)| rows.iter().skip(layout.at + 1));
-    // Concatenated files repeat the header row.
-    let rows: Vec<Vec<String>> = below.filter(|row| **row != layout.headers).cloned().collect();
+    let rows = rows_below(layout, readings);
     check(&layout.headers, &super::derive_column_names(&layout.headers), &rows)
 }
 
@@ -194,14 +243,6 @@ impl HeaderFieldKind {
             Self::Unknown
         }
     }
-}
-
-fn is_number(text: &str) -> bool {
-    let forms = [NumberForm::DecimalPoint, NumberForm::DecimalComma];
-    is_digits(text)
-        || forms
-            .into_iter()
-            .any(|form| WrittenNumber::read(text, Some(form)).is_ok())
 }
 
 fn is_international_phone(text: &str) -> bool {

@@ -17,12 +17,13 @@ const DATE_FORMS: [(DateForm, &str); 4] = [
     (DateForm::YearFirst, "year-first"),
     (DateForm::SpreadsheetSerial, "spreadsheet-dates"),
 ];
-const FLAGS: [(Flag, &str); 6] = [
+const FLAGS: [(Flag, &str); 7] = [
     (Flag::MissingWords, "missing-words"),
     (Flag::AnyUnit, "any-unit"),
     (Flag::Utc, "utc"),
     (Flag::Microseconds, "microseconds"),
     (Flag::Verbatim, "verbatim"),
+    (Flag::KeepTotals, "keep-totals"),
     (Flag::Removed, "removed"),
 ];
 
@@ -59,6 +60,8 @@ pub(super) enum Flag {
     Microseconds,
     /// Text keeps its padding and its Unicode form.
     Verbatim,
+    /// Rows that start with a label such as `Total` in this column are data.
+    KeepTotals,
     /// An agreed column no longer exists.
     Removed,
 }
@@ -68,8 +71,8 @@ pub(super) enum Flag {
 #[error(
     "{0:?} is not a choice for a column. Use a type (text, integer, decimal, decimal(P,S), double, boolean, date, \
      timestamp, timestamptz) or decimal-point, decimal-comma, day-first, month-first, year-first, years-from:YEAR, \
-     spreadsheet-dates, missing:WORD, missing-words, any-unit, utc, microseconds, verbatim or removed. Join several \
-     choices with +"
+     spreadsheet-dates, missing:WORD, missing-words, any-unit, utc, microseconds, verbatim, keep-totals or removed. \
+     Join several choices with +"
 )]
 pub struct InvalidChoice(String);
 

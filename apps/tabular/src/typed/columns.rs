@@ -159,7 +159,7 @@ pub(super) fn resolve(part: &PartColumns<'_>, options: &Options) -> Result<Vec<C
 }
 
 /// Returns printable names that are unique in any letter case, because the engines ignore case.
-fn unique_names(headers: &[String]) -> Vec<String> {
+pub(super) fn unique_names(headers: &[String]) -> Vec<String> {
     let is_gap =
         |c: char| c.is_control() || matches!(c, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}' | '\u{feff}');
     let tidy = |header: &String| {

@@ -42,6 +42,16 @@ pub enum ImportError {
          first row does hold the names, repeat them in --header"
     )]
     NoHeader,
+    /// A row above the apparent header row could be a header or data. Holds its line.
+    #[error(
+        "line {0} could be a header or data, but the table seems to start below it. Give the file one table, with a \
+         name for every column in its first row. If only titles precede the header row, repeat its names with \
+         --header NAME,NAME,..."
+    )]
+    DoubtfulTitle(u64),
+    /// A row has most of the chosen names, so it is not data, but it does not repeat them.
+    #[error("the file's header row differs from the listed names. Repeat all of its names in order with --header")]
+    OtherNames,
     /// The rows have another number of fields than there are chosen names. Holds the number of names.
     #[error("the rows do not have {0} fields. List one name for each column with --header")]
     HeaderLength(usize),
@@ -201,7 +211,7 @@ impl fmt::Display for Question {
 }
 
 /// Formats an option so that it can be pasted into a shell.
-fn option(column: &str, choice: &str) -> String {
+pub(super) fn option(column: &str, choice: &str) -> String {
     let value = format!("{column}={choice}");
     if value.chars().all(|c| c.is_alphanumeric() || "_-+=:.".contains(c)) {
         return format!("--column {value}");

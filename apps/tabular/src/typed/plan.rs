@@ -50,9 +50,18 @@ pub(super) struct PartFacts {
     pub(super) rows: u64,
     /// The CRC-32 of the source, which reveals a change between the passes.
     pub(super) checksum: u32,
-    /// The separator and the index of the header row. `None` for Parquet and for a blank file.
-    pub(super) layout: Option<(u8, usize)>,
+    /// `None` for Parquet and for a blank file.
+    pub(super) layout: Option<Position>,
     pub(super) is_unchanged: bool,
+}
+
+/// Where the table starts in a text file or workbook.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Position {
+    pub(super) separator: u8,
+    /// The index of the header row, or of the first data row if there is none.
+    pub(super) at: usize,
+    pub(super) has_header: bool,
 }
 
 /// The result of reading all rows.
@@ -65,6 +74,7 @@ pub(super) struct Findings {
     pub(super) normalisations: Normalisations,
     pub(super) mixed_units: Option<HashSet<String>>,
     pub(super) stored_partitions: Vec<String>,
+    pub(super) is_header_uncertain: bool,
 }
 
 impl Plan {
@@ -177,6 +187,14 @@ impl Plan {
     #[must_use]
     pub fn report(&self) -> &Report {
         &self.report
+    }
+
+    /// Returns whether the column names are known not to be a row of data. Otherwise, the owner must confirm them
+    /// before anyone else sees them.
+    #[must_use]
+    pub fn is_header_certain(&self) -> bool {
+        let mut notes = self.report.normalisations.iter();
+        notes.all(|note| note.code != Code::UncertainHeader)
     }
 
     /// Returns a sentence for each name or type that differs from the agreed schema.

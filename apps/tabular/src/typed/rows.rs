@@ -19,19 +19,23 @@ use super::{
     input::{Listing, Meter},
     output::{self, ColumnBuffer, FileWriter},
     plan::{Findings, PartFacts, Plan},
+    report::NormalisationKind as Code,
     schema::Schema,
     survey::{Goal, Place},
     value_type::ValueType,
 };
 use crate::{
     CellChange, FileError, FileFormat, FolderProblem,
-    file::{CellKind, ExactRows, ExactStart},
+    file::{CellKind, ExactRows, ExactStart, Layout},
+    guess::evidence::Evidence,
     key::is_total,
 };
 
 /// Memory for the cells of one row group.
 const GROUP_BYTES: usize = 48 << 20;
 const GROUP_ROWS: u64 = 1 << 20;
+/// The number of digits that a spreadsheet keeps of a number.
+const SPREADSHEET_DIGITS: usize = 15;
 
 pub(super) fn inspect(
     listing: &Listing,
@@ -42,6 +46,7 @@ pub(super) fn inspect(
     let mut settings = Schema {
         columns: Vec::new(),
         header: (options.header.clone()).or_else(|| agreed?.header.clone()),
+        title_rows: agreed.and_then(|agreed| agreed.title_rows),
         sheet: (options.sheet.clone()).or_else(|| agreed?.sheet.clone()),
         encoding: (options.encoding.clone()).or_else(|| agreed?.encoding.clone()),
         has_backslash_escapes: agreed.is_some_and(|agreed| agreed.has_backslash_escapes),
@@ -55,6 +60,17 @@ pub(super) fn inspect(
         }
     }
     findings.normalisations = notes.into_normalisations(&settings);
+    if findings.is_header_uncertain {
+        let text = "The first row is taken as the column names, but nothing shows that it is not data, so check \
+                        the names and confirm or replace them with --header.";
+        findings.normalisations.state(Code::UncertainHeader, 1, text.to_owned());
+    }
+    // Names that only confirm a header row must not be applied by position in a refresh.
+    let mut positions = findings.parts.iter().filter_map(|part| part.layout).peekable();
+    if options.header.is_some() && positions.peek().is_some() && positions.all(|position| position.has_header) {
+        settings.header = None;
+    }
+    settings.title_rows = findings.schema.title_rows.max(settings.title_rows);
     findings.schema = settings;
     Ok(findings)
 }
@@ -69,6 +85,7 @@ fn read_parts(
     let mut notes = FileNotes::default();
     let agreed = options.agreed.iter().flat_map(Schema::columns);
     let mut known: Vec<String> = agreed.map(|(name, _)| name.to_owned()).collect();
+    let mut evidence = Evidence::None;
     for part in listing.indices() {
         let facts = Meter::measure(listing, part, progress, |meter| {
             let start = start(listing, part, settings, meter)?;
@@ -76,14 +93,28 @@ fn read_parts(
                 return Ok(PartFacts::default());
             }
             let is_first = findings.columns.is_empty();
-            let layout = layout::find(start.readings(), settings.header.as_deref(), &known, is_first)?;
-            let position = (layout.separator, layout.at);
+            let found = layout::find(start.readings(), settings.header.as_deref(), &known, is_first)?;
+            let position = found.position();
+            if let Some(at) = found.doubtful_title {
+                if options.header.is_none() && Some(position.at) > settings.title_rows {
+                    let title = start.into_rows(Layout { at, ..found.layout }, true, settings.has_backslash_escapes)?;
+                    return Err(ImportError::DoubtfulTitle(title.line()));
+                }
+                findings.schema.title_rows = findings.schema.title_rows.max(Some(position.at));
+            }
+            evidence = evidence.max(found.evidence(start.readings()));
+            let layout = found.layout;
+            let watched = if evidence < Evidence::LikeValues {
+                layout.headers.clone()
+            } else {
+                Vec::new()
+            };
             let own = PartColumns::new(layout.headers.clone(), listing.partition(part));
             if is_first {
                 known.clone_from(&layout.headers);
                 findings.stored_partitions.clone_from(&own.stored_partitions);
             }
-            let mut rows = Rows::new(start, layout, settings)?;
+            let mut rows = Rows::new(start, layout, position.has_header, settings)?;
             notes::check_source(&rows.reader.notes(), options)?;
             if is_first {
                 findings.columns = resolve(&own, options)?;
@@ -92,7 +123,15 @@ fn read_parts(
             let Some(slots) = slots.filter(|slots| slots.len() == own.names.len()) else {
                 return Err(FileError::from(FolderProblem::OtherColumns(own.differences(&findings.columns))).into());
             };
-            let count = survey(&mut rows, &slots, &mut findings.columns, part)?;
+            let (count, has_header_value) = survey(&mut rows, &slots, &mut findings.columns, &watched, part)?;
+            if has_header_value {
+                // A single column cannot tell a value from a repeated header row.
+                evidence = if watched.len() > 1 {
+                    Evidence::LikeValues
+                } else {
+                    Evidence::None
+                };
+            }
             notes.add(&rows.reader, rows.decoder.assumed, listing.name(part));
             Ok(PartFacts {
                 rows: count,
@@ -103,6 +142,10 @@ fn read_parts(
         })?;
         findings.parts.push(facts);
     }
+    if evidence == Evidence::LikeValues {
+        return Err(ImportError::NoHeader);
+    }
+    findings.is_header_uncertain = evidence == Evidence::None;
     Ok((findings, notes))
 }
 
@@ -117,9 +160,16 @@ fn resolve(part: &PartColumns<'_>, options: &Options) -> Result<Vec<Column>, Imp
     }
 }
 
-/// Adds all rows of a part to the columns' surveys, and returns their number.
-fn survey(rows: &mut Rows<'_>, slots: &[Slot<'_>], columns: &mut [Column], part: usize) -> Result<u64, ImportError> {
-    let mut count = 0;
+/// Adds all rows of a part to the columns' surveys, and returns their number and whether any of the `watched` headers
+/// occurs in its own column.
+fn survey(
+    rows: &mut Rows<'_>,
+    slots: &[Slot<'_>],
+    columns: &mut [Column],
+    watched: &[String],
+    part: usize,
+) -> Result<(u64, bool), ImportError> {
+    let (mut count, mut has_header_value) = (0, false);
     while rows.advance()? {
         count += 1;
         let place = Place {
@@ -140,19 +190,27 @@ fn survey(rows: &mut Rows<'_>, slots: &[Slot<'_>], columns: &mut [Column], part:
             survey.trimmed += u64::from(field.is_trimmed);
             survey.recomposed += u64::from(field.is_recomposed);
             survey.line_breaks += u64::from(rows.is_text && row.has_line_break && field.text.contains('\n'));
+            has_header_value |= watched
+                .get(at)
+                .is_some_and(|header| !header.is_empty() && *header == field.text);
             match field.kind {
                 CellKind::Unusable(CellChange::FormulaError) => survey.formula_errors += 1,
                 CellKind::Unusable(_) => survey.unreadable.add_if(true, place),
-                _ if label == Some(at) && is_total(&field.text) => {
-                    let is_declared = survey.reading.missing.iter().any(|word| *word == field.text);
-                    survey.totals.add_if(!is_declared && slots.len() > 1, place);
+                CellKind::Number => {
+                    let digits = field
+                        .text
+                        .trim_start_matches(['-', '0'])
+                        .bytes()
+                        .take_while(u8::is_ascii_digit);
+                    survey.long_numbers.add_if(digits.count() > SPREADSHEET_DIGITS, place);
                 }
+                _ if label == Some(at) && slots.len() > 1 => survey.totals.add_if(is_total(field.text.trim()), place),
                 _ => {}
             }
             survey.add(field.cell(), place);
         }
     }
-    Ok(count)
+    Ok((count, has_header_value))
 }
 
 /// Writes a part, and returns the checksum of its source.
@@ -175,7 +233,7 @@ pub(super) fn write(
     let layout = layout::at(start.readings(), position, schema.header.as_deref()).ok_or(ImportError::Changed)?;
     let own = PartColumns::new(layout.headers.clone(), plan.listing.partition(part));
     let slots = own.slots(plan.sources.iter()).ok_or(ImportError::Changed)?;
-    let mut rows = Rows::new(start, layout, schema)?;
+    let mut rows = Rows::new(start, layout, position.has_header, schema)?;
     let mut buffers: Vec<ColumnBuffer> = schema.columns().map(|(_, kind)| ColumnBuffer::new(kind)).collect();
     let (mut count, mut buffered) = (0, 0);
     while rows.advance()? {
@@ -244,11 +302,11 @@ struct Rows<'a> {
 }
 
 impl<'a> Rows<'a> {
-    fn new(start: ExactStart<'a>, layout: crate::file::Layout, settings: &Schema) -> Result<Self, ImportError> {
+    fn new(start: ExactStart<'a>, layout: Layout, has_header: bool, settings: &Schema) -> Result<Self, ImportError> {
         let is_text = start.format().is_none();
         let last_named = layout.headers.iter().rposition(|header| is_text && !header.is_empty());
         Ok(Self {
-            reader: start.into_rows(layout, settings.header.is_none(), settings.has_backslash_escapes)?,
+            reader: start.into_rows(layout, has_header, settings.has_backslash_escapes)?,
             decoder: Decoder::new(is_text && settings.encoding.is_some()),
             is_text,
             required_fields: last_named.map_or(0, |at| at + 1),

@@ -12,6 +12,9 @@ pub struct Schema {
     pub(super) columns: Vec<SchemaColumn>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) header: Option<Vec<String>>,
+    /// The number of rows above the header row that the owner has confirmed as titles by listing the names.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) title_rows: Option<usize>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) sheet: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -114,9 +114,11 @@ fn read_types(
             continue;
         };
         column.is_dispensable = false;
-        if let Some(reading) = stored.reading.as_ref().filter(|_| part == 0) {
+        if let Some(reading) = &stored.reading {
             let text = format!("As the file records, {reading}");
-            column.normalisations.state(Code::Converted, 1, text);
+            if column.normalisations.0.iter().all(|known| known.text != text) {
+                column.normalisations.state(Code::Converted, 1, text);
+            }
         }
         types.add(stored, part, &column.name)?;
     }
@@ -266,7 +268,10 @@ fn survey(
                 survey
                     .unreadable
                     .add_if(matches!(cell_kind, CellKind::Unusable(_)), place);
-                survey.add(cell(bytes, cell_kind, stored, kind), place);
+                let cell = cell(bytes, cell_kind, stored, kind);
+                let is_trimmed = !matches!(cell, Cell::Bytes(_)) && cell.text().map_or(0, str::len) < bytes.len();
+                survey.trimmed += u64::from(is_trimmed);
+                survey.add(cell, place);
                 Ok(())
             };
             let report = || meter.add(file.take_bytes_read()).map_err(ImportError::Read);

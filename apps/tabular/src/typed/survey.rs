@@ -144,6 +144,8 @@ pub(super) struct Survey {
     /// The cells that have a value which cannot be read.
     pub(super) unreadable: Occurrences,
     pub(super) totals: Occurrences,
+    /// The numbers in a workbook that have more digits than a spreadsheet keeps.
+    pub(super) long_numbers: Occurrences,
 }
 
 impl Survey {
@@ -185,6 +187,7 @@ impl Survey {
             formula_errors: 0,
             unreadable: Occurrences::default(),
             totals: Occurrences::default(),
+            long_numbers: Occurrences::default(),
         }
     }
 
@@ -300,7 +303,7 @@ impl Survey {
                     .as_deref()
                     .cloned()
                     .unwrap_or_else(|| NumberSurvey::new(verdict.unit));
-                numbers.conclude(self.goal, self.agreed.map(|(kind, _)| kind), &mut verdict)?;
+                numbers.conclude(name, self.goal, self.agreed.map(|(kind, _)| kind), &mut verdict)?;
             }
         }
         self.report(&mut verdict);
@@ -308,12 +311,17 @@ impl Survey {
     }
 
     fn check_cells(&self) -> Result<(), Doubt> {
-        let is_confirmed = self.reading.kind == Some(ChosenType::Exactly(ValueType::Text));
-        if let Some(place) = self.totals.first().filter(|_| !is_confirmed) {
+        if let Some(place) = self.totals.first().filter(|_| !self.reading.has(Flag::KeepTotals)) {
             let explanation = "The row starts with a label such as \"Total\". If it sums up other rows, a job would \
                                count those twice.";
             let doubt = Doubt::new(QuestionKind::Totals, place, explanation);
-            return Err(doubt.only(ValueType::Text, "Keep such rows as data."));
+            return Err(doubt.only(Flag::KeepTotals, "Keep such rows as data."));
+        }
+        if let Some(place) = self.long_numbers.first().filter(|_| self.reading.kind.is_none()) {
+            let explanation = "The number has more than the 15 digits that a spreadsheet keeps. If it is an ID, its \
+                               last digits can be wrong, unless the workbook stores it as text.";
+            let doubt = Doubt::new(QuestionKind::ShortenedNumbers, place, explanation);
+            return Err(doubt.or(ChosenType::Decimal, "Read the values as numbers."));
         }
         match self
             .unreadable
@@ -394,6 +402,10 @@ impl Survey {
         }
         notes.values(Code::DeclaredMissing, self.declared, "declared as missing");
         notes.values(Code::Padding, self.trimmed, "trimmed of surrounding spaces");
+        let kept = "kept as data despite a label such as \"Total\"";
+        notes.count(Code::Totals, self.totals.count, "row", kept);
+        let rounded = "longer than the 15 digits that a spreadsheet keeps, so the last digits can be wrong";
+        notes.count(Code::Rounded, self.long_numbers.count, "number", rounded);
         let unreadable = self.formula_errors + self.unreadable.count;
         notes.count(
             Code::UnreadableCells,

@@ -9,6 +9,8 @@ const MAX_DIGITS: usize = 38;
 const MAX_SHORT_DIGITS: usize = 18;
 /// The number of decimal digits that always survive a conversion to `f64`.
 const DOUBLE_DIGITS: u32 = 15;
+/// The number of decimal digits of the largest 64-bit integers.
+const INTEGER_DIGITS: u32 = 20;
 
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct ExactNumber {
@@ -133,6 +135,10 @@ impl ExactNumber {
 
     /// Returns whether the nearest double gives back the written digits.
     pub(crate) fn survives_as_double(&self) -> bool {
+        // The shortest form of a double can equal a long integer that the double only comes close to.
+        if self.places == 0 && !self.has_exponent && (DOUBLE_DIGITS + 1..=INTEGER_DIGITS).contains(&self.whole_digits) {
+            return self.scaled(0).is_some_and(|whole| whole as f64 as i128 == whole);
+        }
         let is_short = self.digits < 10_u128.pow(DOUBLE_DIGITS) && self.exponent.abs() < 290;
         is_short || self.nearest::<f64>().is_some_and(|double| self.is_printed_by(double))
     }

@@ -79,11 +79,11 @@ pub(super) fn content(plan: &Plan) -> String {
     lines.join(" / ")
 }
 
-fn import(file: impl AsRef<[u8]>, options: &Options) -> String {
+pub(super) fn import(file: impl AsRef<[u8]>, options: &Options) -> String {
     content(&plan(&upload(file), options).unwrap())
 }
 
-fn refusal(file: impl AsRef<[u8]>, options: &Options) -> ImportError {
+pub(super) fn refusal(file: impl AsRef<[u8]>, options: &Options) -> ImportError {
     plan(&upload(file), options).unwrap_err()
 }
 
@@ -106,7 +106,7 @@ fn values(file: &str, options: &Options) -> String {
     content.replace("key text, v ", "").replace(" / k|", " ")
 }
 
-fn counts(plan: &Plan) -> Vec<(Code, u64)> {
+pub(super) fn counts(plan: &Plan) -> Vec<(Code, u64)> {
     let of_columns = plan.report().columns.iter().flat_map(|column| &column.normalisations);
     let all = of_columns.chain(&plan.report().normalisations);
     all.map(|found| (found.code, found.count)).collect()
@@ -244,6 +244,25 @@ fn ambiguous_column_raises_a_question_whose_every_answer_settles_it() {
             .iter()
             .map(|(choice, _)| values(file, &choices(&format!("v={choice}"))));
         assert_eq!(answers.collect::<Vec<_>>()[0], first_answer);
+    }
+}
+
+#[test]
+fn every_change_of_notation_is_counted() {
+    for (file, expected) in [
+        ("100-|-5|7", vec![(Code::Signs, 1)]),
+        ("+4412|+1|7", vec![(Code::Signs, 2)]),
+        ("-0|0", vec![(Code::Signs, 1)]),
+        ("1.1|1.10", vec![(Code::TrailingZeros, 1)]),
+        ("250.0|250.00|250", vec![(Code::TrailingZeros, 2)]),
+        ("12e-3|5.", vec![(Code::Notation, 2)]),
+        ("2025-01-31|2025-01-31 10:00", vec![(Code::Midnight, 1)]),
+        ("1.10|-2.25|30.00", vec![]),
+    ] {
+        let plan = plan(&upload(column(file)), &Options::default()).unwrap();
+        let has_codes = expected.iter().any(|(code, _)| *code == Code::TrailingZeros);
+        assert_eq!(plan.report().to_string().contains("--column v=text"), has_codes);
+        assert_eq!(counts(&plan), expected, "{file}");
     }
 }
 
@@ -393,7 +412,18 @@ fn doubtful_rows_and_encodings_are_refused() {
     let totals = "ward,beds\nnorth,1\nsouth,2\nTotal:,3\n";
     let question = questions(refusal(totals, &none)).remove(0);
     assert_eq!((question.kind, question.line), (Kind::Totals, 4));
-    assert!(import(totals, &choices("ward=text")).ends_with("Total:|3"));
+    for other in ["ward=text", "ward=verbatim", "ward=missing:Total:"] {
+        assert_eq!(questions(refusal(totals, &choices(other)))[0].kind, Kind::Totals);
+    }
+    let kept = plan(&upload(totals), &choices(&format!("ward={}", question.choices[0].0))).unwrap();
+    assert!(content(&kept).ends_with("Total:|3"));
+    assert_eq!(counts(&kept), [(Code::Totals, 1)]);
+    assert_eq!(
+        counts(&plan(&upload(totals), &after(&kept, "")).unwrap()),
+        [(Code::Totals, 1)]
+    );
+    let as_text = plan(&upload("ward,beds\nnorth,1\n"), &choices("ward=text")).unwrap();
+    assert_eq!(questions(refusal(totals, &after(&as_text, "")))[0].kind, Kind::Totals);
 }
 
 #[test]
@@ -484,6 +514,16 @@ fn workbook_cells_keep_all_digits() {
                     000007|2025-01-31T12:00:00.086|0.30000000000000004|1.234 / A8|2025-02-01T00:00:00|1.0|~";
     assert_eq!(content(&found), expected);
     assert!(counts(&found).contains(&(Code::UnreadableCells, 1)));
+
+    let long = workbook(&[("Data", "visible", &[&["card"], &["><v>12345678901234567</v>"]])]);
+    assert_eq!(
+        questions(refusal(&long, &Options::default()))[0].kind,
+        Kind::ShortenedNumbers
+    );
+    assert_eq!(
+        counts(&plan(&upload(&long), &choices("card=text")).unwrap()),
+        [(Code::Rounded, 1)]
+    );
 
     let uncomputed: &[&[&str]] = &[&["a", "b"], &["x", "><f>1+1</f>"]];
     let book = workbook(&[("Data", "visible", rows), ("Sums", "visible", uncomputed)]);

@@ -138,6 +138,9 @@ impl Cell for Int96 {
 
 impl Cell for f32 {
     fn push_to(&self, record: &mut Record, _: &CellFormat) -> Option<()> {
+        if push_large_float(record, f64::from(*self), INEXACT_F32) {
+            return Some(());
+        }
         // Converting through the shortest text keeps 0.1 from becoming 0.10000000149.
         record.push_float(self.to_string().parse().ok()?, INEXACT_F32);
         Some(())
@@ -146,7 +149,9 @@ impl Cell for f32 {
 
 impl Cell for f64 {
     fn push_to(&self, record: &mut Record, _: &CellFormat) -> Option<()> {
-        record.push_float(*self, INEXACT_F64);
+        if !push_large_float(record, *self, INEXACT_F64) {
+            record.push_float(*self, INEXACT_F64);
+        }
         Some(())
     }
 }
@@ -178,6 +183,16 @@ impl Cell for FixedLenByteArray {
     fn push_to(&self, record: &mut Record, format: &CellFormat) -> Option<()> {
         ByteArray::push_to(self, record, format)
     }
+}
+
+/// Appends all digits of a large number to an exact record, because the shortest text replaces the last digits with
+/// zeros. Returns whether it did. No integer or decimal type holds numbers beyond that range.
+fn push_large_float(record: &mut Record, number: f64, inexact_from: f64) -> bool {
+    let is_large = record.is_exact && (inexact_from..1e38).contains(&number.abs());
+    if is_large {
+        record.push_number(&format!("{number:.0}"));
+    }
+    is_large
 }
 
 /// Reads a big-endian two's complement integer.

@@ -5,37 +5,109 @@ use std::collections::HashSet;
 use crate::{
     FileError, FolderProblem,
     file::{Layout, Reading},
-    guess::header,
-    typed::error::ImportError,
+    guess::{evidence::Evidence, header},
+    typed::{columns::unique_names, error::ImportError, plan::Position},
 };
 
-/// `chosen` holds the names for a file without a header row. `known` holds the agreed names or, unless this part
-/// `is_first`, the headers of the first part.
+/// The layout of a part, and how far it can be trusted.
+pub(super) struct Found {
+    pub(super) layout: Layout,
+    pub(super) has_header: bool,
+    /// Whether the owner has given the names, now or for a previous import.
+    pub(super) is_confirmed: bool,
+    /// The index of the first skipped row that could be a header or data.
+    pub(super) doubtful_title: Option<usize>,
+}
+
+impl Found {
+    pub(super) fn position(&self) -> Position {
+        Position {
+            separator: self.layout.separator,
+            at: self.layout.at,
+            has_header: self.has_header,
+        }
+    }
+
+    pub(super) fn evidence(&self, readings: &[Reading]) -> Evidence {
+        if self.is_confirmed {
+            Evidence::Names
+        } else {
+            header::weigh(&self.layout, readings)
+        }
+    }
+}
+
+/// `chosen` holds the names that the owner has listed. `known` holds the agreed names or, unless this part `is_first`,
+/// the headers of the first part.
 pub(super) fn find(
     readings: &[Reading],
     chosen: Option<&[String]>,
     known: &[String],
     is_first: bool,
-) -> Result<Layout, ImportError> {
+) -> Result<Found, ImportError> {
+    let found = |layout: Layout, has_header, is_confirmed| Found {
+        doubtful_title: header::doubtful_title(&layout, readings),
+        layout,
+        has_header,
+        is_confirmed,
+    };
     if let Some(names) = chosen {
-        return without_header(readings, names).ok_or(ImportError::HeaderLength(names.len()));
+        if let Some(layout) = repeating(readings, names) {
+            return Ok(found(layout, true, true));
+        }
+        if names.len() > 1 && with_names(readings, names).is_some() {
+            return Err(ImportError::OtherNames);
+        }
+        let layout = without_header(readings, names).ok_or(ImportError::HeaderLength(names.len()))?;
+        return Ok(found(layout, false, true));
     }
     if let Some(layout) = with_names(readings, known) {
-        return Ok(layout);
+        return Ok(found(layout, true, is_first));
     }
     if !is_first {
         return Err(FileError::from(FolderProblem::OtherHeader).into());
     }
-    let layout = header::find(readings)?;
-    header::check_layout(&layout, readings)?;
-    Ok(layout)
+    let guessed = found(header::find(readings)?, true, false);
+    // A doubtful title is refused anyway, and explains the problem better.
+    if guessed.doubtful_title.is_none() {
+        header::check_layout(&guessed.layout, readings)?;
+    }
+    Ok(guessed)
 }
 
 /// Returns the layout that the first pass has found.
-pub(super) fn at(readings: &[Reading], (separator, at): (u8, usize), chosen: Option<&[String]>) -> Option<Layout> {
+pub(super) fn at(readings: &[Reading], position: Position, chosen: Option<&[String]>) -> Option<Layout> {
+    let Position {
+        separator,
+        at,
+        has_header,
+    } = position;
     let (_, rows) = readings.iter().find(|(other, _)| *other == separator)?;
-    let headers = chosen.or_else(|| rows.get(at).map(Vec::as_slice))?.to_vec();
+    let headers = if has_header { rows.get(at)? } else { chosen? }.to_vec();
     Some(Layout { separator, at, headers })
+}
+
+/// Finds the first row that has exactly the `names`, as the file or a report spells them.
+fn repeating(readings: &[Reading], names: &[String]) -> Option<Layout> {
+    let names = unique_names(names);
+    let repeats = |row: &Vec<String>| {
+        let mut names = names.iter().peekable();
+        let is_listed = |(field, own): (&String, String)| {
+            names
+                .next_if(|name| name.to_lowercase() == own.to_lowercase())
+                .is_some()
+                || field.is_empty()
+        };
+        row.iter().zip(unique_names(row)).all(is_listed) && names.next().is_none()
+    };
+    let layouts = readings.iter().rev().filter_map(|(separator, rows)| {
+        // In a single column, a value can well equal the column's name.
+        let at = rows.iter().position(repeats).filter(|at| *at == 0 || names.len() > 1)?;
+        let (separator, headers) = (*separator, rows.get(at)?.clone());
+        let fitting = rows.iter().filter(|row| row.len() == headers.len()).count();
+        Some((fitting, Layout { separator, at, headers }))
+    });
+    layouts.max_by_key(|(fitting, _)| *fitting).map(|(_, layout)| layout)
 }
 
 /// Finds the separator under which most rows have one field for each name.

@@ -8,7 +8,7 @@ use crate::{
     typed::{
         cell::{Cell, Number},
         choice::{ChosenType, ColumnChoice, Flag},
-        error::QuestionKind,
+        error::{QuestionKind, option},
         report::{NormalisationKind as Code, Normalisations},
         schema::Unit,
         value_type::ValueType,
@@ -21,6 +21,7 @@ const FORMS: [NumberForm; 2] = [NumberForm::DecimalPoint, NumberForm::DecimalCom
 const MAX_PLACES: u32 = 12;
 /// The number of digits from which an integer after a plus sign is taken for a phone number.
 const PHONE_DIGITS: u32 = 7;
+const MINUS_SIGNS: [char; 2] = ['-', '\u{2212}'];
 
 /// Returns the number that a cell holds in each of the [`FORMS`], or `None` if it is no number at all.
 pub(super) fn read(cell: Cell<'_>) -> Option<[Option<Number>; 2]> {
@@ -64,6 +65,11 @@ pub(super) struct NumberSurvey {
     currencies: u64,
     percentages: u64,
     parenthesised: u64,
+    plus_signs: u64,
+    trailing_minus_signs: u64,
+    negative_zeros: u64,
+    /// The values with an exponent, or with a decimal separator that no digit follows.
+    respelled: u64,
     has_exponents: bool,
     /// The values whose meaning depends on the format.
     ambiguous: Occurrences,
@@ -79,6 +85,8 @@ struct FormFit {
     marked: u64,
     grouped: u64,
     with_decimal_mark: u64,
+    /// The written values whose decimal places end with a zero.
+    trailing_zeros: u64,
     whole_digits: u32,
     /// The smallest and largest number of decimal places.
     places: Option<(u32, u32)>,
@@ -104,6 +112,10 @@ impl NumberSurvey {
             currencies: 0,
             percentages: 0,
             parenthesised: 0,
+            plus_signs: 0,
+            trailing_minus_signs: 0,
+            negative_zeros: 0,
+            respelled: 0,
             has_exponents: false,
             ambiguous: Occurrences::default(),
             fits: Default::default(),
@@ -124,6 +136,8 @@ impl NumberSurvey {
             self.ambiguous
                 .add_if(number.form.is_some() && readings.iter().all(Option::is_some), place);
         }
+        let ends_with_zero =
+            matches!(cell, Cell::Written(text) if text.bytes().rfind(u8::is_ascii_digit) == Some(b'0'));
         for ((fit, number), form) in self.fits.iter_mut().zip(readings).zip(FORMS) {
             fit.foreign.add_if(number.is_none(), place);
             // The details matter only while the format is still possible.
@@ -132,6 +146,8 @@ impl NumberSurvey {
                 .filter(|_| fit.foreign.count == 0 && reading.number.is_none_or(|own| own == form))
             {
                 fit.add(number, place, goal, reading.kind.is_some());
+                let has_places = matches!(number, Number::Finite(exact) if exact.places > 0 && !exact.has_exponent);
+                fit.trailing_zeros += u64::from(ends_with_zero && has_places);
             }
         }
     }
@@ -141,6 +157,7 @@ impl NumberSurvey {
         let is_phone = text.starts_with('+') && number.places == 0 && number.whole_digits >= PHONE_DIGITS;
         self.codes
             .add_if(number.has_leading_zeros || (is_phone && !number.has_exponent), place);
+        self.add_signs(text, number, is_phone && !number.has_exponent);
         self.possible_codes += u64::from(match number.thousands_separator {
             Some(' ') => number.places == 0 && number.symbol.is_none() && number.whole_digits == 9,
             Some('.') => text.parse::<Ipv4Addr>().is_ok(),
@@ -164,6 +181,19 @@ impl NumberSurvey {
             (Some(Unit::Currency(_)), Unit::Plain) => {}
             (Some(known), _) => self.other_units.add_if(known != unit, place),
         }
+    }
+
+    fn add_signs(&mut self, text: &str, number: &ExactNumber, is_phone: bool) {
+        let is_digit = |c: char| c.is_ascii_digit();
+        let before = text.split(is_digit).next().unwrap_or_default();
+        let after = text.rsplit(is_digit).next().unwrap_or_default();
+        self.respelled += u64::from(number.has_exponent || after.starts_with(['.', ',']));
+        if before.is_empty() && after.is_empty() {
+            return;
+        }
+        self.plus_signs += u64::from(before.contains('+') && !is_phone);
+        self.trailing_minus_signs += u64::from(after.contains(MINUS_SIGNS));
+        self.negative_zeros += u64::from(before.contains(MINUS_SIGNS) && number.scaled(0) == Some(0));
     }
 
     /// Returns whether the values are identifiers, which must stay as they are written.
@@ -195,7 +225,13 @@ impl NumberSurvey {
         }
     }
 
-    pub(super) fn conclude(&self, goal: Goal, agreed: Option<ValueType>, verdict: &mut Verdict) -> Result<(), Doubt> {
+    pub(super) fn conclude(
+        &self,
+        name: &str,
+        goal: Goal,
+        agreed: Option<ValueType>,
+        verdict: &mut Verdict,
+    ) -> Result<(), Doubt> {
         let (form, fit) = self.choose_form(&verdict.reading)?;
         self.check_notation(&verdict.reading)?;
         let kind = match goal {
@@ -215,11 +251,26 @@ impl NumberSurvey {
         }
         verdict.unit = self.unit;
         self.report(form, fit, notes);
+        if fit.places.is_some_and(|(least, most)| least < most) {
+            let rest = format!(
+                "written with zeros at the end of the decimals, and no longer distinct from the same number with \
+                 fewer or more zeros. If the column holds codes, use {}",
+                option(name, "text")
+            );
+            notes.values(Code::TrailingZeros, fit.trailing_zeros, rest);
+        }
         if matches!(kind, ValueType::Float | ValueType::Double) {
             notes.values(
                 Code::Rounded,
                 fit.rounded.count,
                 "rounded to the nearest floating-point number",
+            );
+        } else {
+            notes.count(
+                Code::Signs,
+                self.negative_zeros,
+                "zero",
+                "stored without the minus sign",
             );
         }
         Ok(())
@@ -302,6 +353,17 @@ impl NumberSurvey {
             "stored without the percent sign, so that 45% becomes 45",
         );
         notes.values(Code::Parentheses, self.parenthesised, "negative because of parentheses");
+        notes.values(
+            Code::Signs,
+            self.trailing_minus_signs,
+            "negative because of a minus sign after the digits",
+        );
+        notes.values(Code::Signs, self.plus_signs, "stored without the plus sign");
+        notes.values(
+            Code::Notation,
+            self.respelled,
+            "written with an exponent or a final decimal separator, and stored as a plain number",
+        );
         notes.values(
             Code::LeadingZeros,
             self.codes.count,

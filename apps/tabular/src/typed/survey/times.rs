@@ -45,7 +45,8 @@ struct FormFit {
     short_years: Occurrences,
     /// The values without an offset.
     local: Occurrences,
-    has_local_clock: bool,
+    /// The number of values with a time of day but no offset.
+    local_clocks: u64,
     instants: Occurrences,
     shifted: u64,
     truncated: Occurrences,
@@ -114,6 +115,15 @@ impl TimeSurvey {
         if let Some(first) = verdict.reading.first_year {
             let years = format_args!("read as a year from {first} to {}", first + 99);
             notes.count(Code::TwoDigitYears, fit.short_years.count, "two-digit year", years);
+        }
+        if verdict.kind != ValueType::Date {
+            let days = fit.local.count - fit.local_clocks;
+            notes.count(
+                Code::Midnight,
+                days,
+                "date",
+                "stored as midnight, for lack of a time of day",
+            );
         }
         notes.count(Code::Offsets, fit.shifted, "time", "converted from an offset to UTC");
         if verdict.kind == ValueType::TimestampTz {
@@ -198,7 +208,7 @@ impl FormFit {
         self.ordered += u64::from(day.form.is_some());
         self.short_years.add_if(!day.has_century, place);
         self.local.add_if(!is_instant, place);
-        self.has_local_clock |= day.time == TimeOfDay::Local;
+        self.local_clocks += u64::from(day.time == TimeOfDay::Local);
         self.instants.add_if(is_instant, place);
         self.shifted += u64::from(day.has_offset());
         self.truncated.add_if(day.is_truncated(), place);
@@ -221,7 +231,7 @@ impl FormFit {
                 return Err(doubt.or(in_utc(), "Times without an offset are in UTC."));
             }
             (Some(_), _) => ValueType::TimestampTz,
-            (None, _) if self.has_local_clock => ValueType::Timestamp,
+            (None, _) if self.local_clocks > 0 => ValueType::Timestamp,
             (None, _) => ValueType::Date,
         };
         match (goal.exactly(), self.outside.first()) {
