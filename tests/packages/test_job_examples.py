@@ -96,7 +96,7 @@ def test_tutorial_works_as_written(tmp_path: Path) -> None:
         "Did you mean claims.refills?",
         "person (integer) with patients.ward (text)",
         "warning: The job shows error messages",
-        "sum (version 1, 1 run left) was proposed without --later-versions",
+        "sum (version 1, 1 run left) stops until it is approved again",
         "approved, but outdated",
         "InputReplaced: The input birch/claims is no longer granted",
     ):

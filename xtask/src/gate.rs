@@ -50,7 +50,7 @@ impl Topic {
     /// Returns the prefixes of the paths that affect this topic.
     fn paths(self) -> Vec<&'static str> {
         let own: &[&[&str]] = match self {
-            Self::Spark => &[JOB_PATHS, &["crates/sidecar/"]],
+            Self::Spark => &[JOB_PATHS, &["apps/tabular/", "crates/sidecar/"]],
             Self::MachineLearning => &[JOB_PATHS],
             Self::JavaScriptRuntimes => &[&["packages/build_packages.py", "packages/typescript/", "tests/packages/"]],
             Self::Accessibility => &[&[

@@ -113,7 +113,7 @@ pub(crate) const RUNS: &[Run] = &[
         needs: &["Node.js", "bubblewrap", "a working job sandbox", "Java", "PySpark"],
         topic: Some(Topic::Spark),
         directory: "tests/packages",
-        files: Files::Only(&["test_spark_join.py"]),
+        files: Files::Only(&["test_spark_join.py", "test_spark_readers.py"]),
         ..DEFAULT
     },
     Run {

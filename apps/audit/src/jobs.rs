@@ -59,6 +59,9 @@ pub(crate) fn describe_acceptance(id: &str, record: &Value, members: &Members) -
     description.fact("Approved runs", job.runs.to_string());
     if let Some(output) = workflows::jobs::error_output(&job) {
         let shown = match output {
+            ErrorOutput::Summary if job.errors.is_none() => {
+                "the error's class, file and line, or its whole message on a runner of cgs 0.2.0 or earlier"
+            }
             ErrorOutput::Summary => "the error's class, file and line",
             ErrorOutput::Details => "the error's whole message, which can quote rows",
         };

@@ -229,9 +229,16 @@ async fn read_current(visit: &PageContext, file: &Arc<PendingUpload>) -> Result<
     provide::check_content(file.open()?, &file.name)?;
     let name = provide::data_name(&file.name, Some(file.data_name.trim()).filter(|name| !name.is_empty()))?;
     let owner = AgentOwner::new(visit.site.agent());
-    let current = CurrentData::read(&file.contract, &name, &owner.on(visit.service())).await?;
-    let wish = if file.is_raw { Wish::Raw } else { Wish::Default };
-    let handling = current.handling(wish, file.original().is_table())?;
+    let mut current = CurrentData::read(&file.contract, &name, &owner.on(visit.service())).await?;
+    current.read_at = *file.first_read_at.get_or_init(|| current.read_at);
+    let is_table = file.original().is_table();
+    // The form has a checkbox for raw files, and shows every import before it is signed.
+    let wish = match current.purpose {
+        _ if file.is_raw => Wish::Raw,
+        Some(_) if is_table => Wish::Table,
+        _ => Wish::Default,
+    };
+    let handling = current.handling(wish, is_table)?;
     Ok((current, handling))
 }
 

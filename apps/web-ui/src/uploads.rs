@@ -6,7 +6,7 @@ mod sealed;
 use std::{
     collections::{BTreeMap, VecDeque},
     fmt, fs, io,
-    sync::{Arc, Once},
+    sync::{Arc, Once, OnceLock},
     time::{Duration, Instant},
 };
 
@@ -97,6 +97,9 @@ pub(crate) struct PendingUpload {
     pub(crate) accepts_columns: bool,
     /// Whether the file is stored as it is, although the contract would import it as a table.
     pub(crate) is_raw: bool,
+    /// The ledger position at which the data set was first read for this upload. A later removal or change of its grant
+    /// invalidates the upload.
+    pub(crate) first_read_at: OnceLock<Precondition>,
     attempt: Mutex<Attempt>,
     /// The file's inferred structure, computed with the most recently selected person column.
     pub(crate) guess: Mutex<Option<InferredStructure>>,
@@ -348,6 +351,7 @@ impl PendingUploads {
             is_replacing: fields.is_replacing,
             accepts_columns: fields.accepts_columns,
             is_raw: fields.is_raw,
+            first_read_at: OnceLock::new(),
             attempt: Mutex::default(),
             guess: Mutex::default(),
             report: Mutex::default(),
@@ -478,6 +482,7 @@ pub(crate) mod tests {
             is_replacing: false,
             accepts_columns: false,
             is_raw: false,
+            first_read_at: OnceLock::new(),
             attempt: Mutex::default(),
             guess: Mutex::default(),
             report: Mutex::default(),

@@ -36,14 +36,14 @@ use super::{
 pub use checks::NAME_TAKEN;
 use checks::ReplacedSecret;
 pub use content::Content;
-pub use current::{CurrentData, Handling, RecordedData, Wish, pinned_jobs};
+pub use current::{CurrentData, Handling, Wish, pinned_jobs};
 use journal::Journal;
 use lineage::Lineage;
 pub use parts::PartCounts;
 pub use removal::{Removal, delete_withdrawn};
 pub use source::{Source, check_content, data_name};
 use upload::Upload;
-pub use version::{ImportRecord, ProvidedData, TableFile};
+pub use version::{ImportRecord, ProvidedData, RecordedData, TableFile};
 
 /// Maximum number of characters of a contract's ID in an object's name.
 const MAX_CONTRACT_CHARS: usize = 40;
@@ -130,7 +130,14 @@ pub fn provide<'a>(
         let mut journal = Journal::open(holder, name, owner)?;
         let (replaced, publication) = checks::check_name(&request, &content, &lineage, &journal, owner).await?;
         let key = checks::with_key_service(std::mem::take(&mut request.key), &lineage, owner)?;
+        // Replacing a published table's file is how its owner takes the permission for trusted hosts back.
+        let is_published = publication
+            .as_ref()
+            .is_some_and(|publication| !publication.is_new_table);
+        let may_exclude_hosts = is_published && key.trusted_host == Some(false);
+        let is_custody_chosen = key.in_service || replaced == Some(ReplacedSecret::PreviousVersion);
         let mut next = NextVersion::new(&request, key, replaced, &content, &journal, owner).await?;
+        checks::check_choices(&next.services, is_custody_chosen, may_exclude_hosts, contract, owner).await?;
         if let (Content::Table(table), Some(publication)) = (&content, &publication)
             && table.keeps_key
             && !publication.is_pending()
@@ -166,7 +173,7 @@ pub fn provide<'a>(
     })
 }
 
-/// A version whose choices have been checked, and of which nothing has been written yet.
+/// A version whose key service and store have been chosen, and of which nothing has been written yet.
 struct NextVersion<'a> {
     request: &'a Request<'a>,
     owner: &'a Owner<'a>,
@@ -221,8 +228,6 @@ impl<'a> NextVersion<'a> {
             },
         };
         let services = choices.choose(&data, owner).await?;
-        let is_custody_chosen = choices.key.in_service || replaced == Some(ReplacedSecret::PreviousVersion);
-        checks::check_choices(&services, is_custody_chosen, contract, owner).await?;
         Ok(Self {
             request,
             owner,
@@ -298,8 +303,10 @@ impl<'a> NextVersion<'a> {
                 parts: sent.parts,
                 proposal,
             }),
-            // Clean rooms may be receiving the new key.
-            Err(CliError::Client(why)) if why.is_outcome_unknown() => Err(why.into()),
+            Err(CliError::Client(why)) if why.is_outcome_unknown() => {
+                journal.assume_granted();
+                Err(why.into())
+            }
             Err(why) => {
                 journal.abandon().await;
                 Err(why)

@@ -43,7 +43,9 @@ impl BudgetFields {
     pub(super) fn from_form(form: &[(String, String)]) -> Self {
         let field = |name: &str| value_of(form, name).map(str::trim);
         let others = form.iter().filter(|(field, _)| field == "other-budget");
-        let is_chosen = field("purpose").and_then(Purpose::from_name) == Some(Purpose::Queries);
+        // The form of version 0.2 had the checkbox `questions`, which adds the budget without a purpose.
+        let is_chosen =
+            field("purpose").and_then(Purpose::from_name) == Some(Purpose::Queries) || field("questions").is_some();
         Self {
             is_shown: is_chosen || field("budget").is_some(),
             is_fixed: field("fixed-budgets").is_some(),

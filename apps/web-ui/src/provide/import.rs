@@ -74,7 +74,7 @@ impl ImportFields {
             header: given(&self.header).map(|names| names.split(',').map(str::to_owned).collect()),
             sheet: given(&self.sheet),
             encoding: given(&self.encoding),
-            agreed: current.agreed_schema().filter(|_| !self.is_replacing),
+            agreed: current.agreed_schema(),
         })
     }
 }

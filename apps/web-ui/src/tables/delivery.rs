@@ -7,11 +7,13 @@ use protocol::owner_access::OwnGrant;
 use toolkit::error::CliError;
 use workflows::owner_store::ProfileStore;
 
-use super::sign::UPLOAD_FAILED;
 use crate::{
     context::PageContext,
     owner::{AgentOwner, FAILED, to_client_error},
 };
+
+/// The error code of a file that did not reach the owner's store.
+pub(super) const UPLOAD_FAILED: &str = "TableUploadFailed";
 
 /// The way in which a new encrypted file reaches the clean rooms.
 #[derive(Debug, Clone)]

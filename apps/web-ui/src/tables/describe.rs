@@ -17,11 +17,11 @@ use tokio::task::spawn_blocking;
 use workflows::analyses::supports_people_3;
 
 use super::{
-    delivery::Destination,
+    delivery::{Destination, UPLOAD_FAILED},
     fields::{ColumnFieldKind, TableFields},
     new_table_url,
     problem::Problem,
-    sign::{NewVersion, UPLOAD_FAILED, check_file},
+    sign::{NewVersion, check_file},
     structure::infer_structure,
     summary, table_url,
 };

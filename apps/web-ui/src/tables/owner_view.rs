@@ -74,7 +74,7 @@ impl OwnerView {
                 Some(data) => is_read(service, contract, data, &opened).await?,
                 None => false,
             },
-            shares_key: data.is_some_and(shares_key),
+            shares_key: data.is_some_and(ProvidedData::shares_key),
             keeps_key,
             risks: deposit_notice(visit, contract).await?,
             has_key_service: grant.has_key_service,
@@ -124,11 +124,7 @@ async fn is_read(service: &Service, contract: &str, data: &ProvidedData, opened:
         return Ok(is_last);
     }
     // Without a report, an answer proves that the file was read only if its key opens no other file.
-    Ok(!shares_key(data) && catalog::was_read_since(service, contract, &data.name, data.time()).await?)
-}
-
-fn shares_key(data: &ProvidedData) -> bool {
-    data.table.as_ref().is_some_and(|table| table.shares_key)
+    Ok(!data.shares_key() && catalog::was_read_since(service, contract, &data.name, data.time()).await?)
 }
 
 /// A file that the viewer has chosen to replace a table's data, and whose key has not been stored.

@@ -15,16 +15,16 @@ use operations::data::{
 use tabular::Table;
 use toolkit::error::{CliError, usage};
 
-use super::{delivery::Destination, problem::Problem};
+use super::{
+    delivery::{Destination, UPLOAD_FAILED},
+    problem::Problem,
+};
 use crate::{
     context::PageContext,
     error_page::Result,
     owner::{AgentOwner, FAILED, to_client_error},
     uploads::PendingUpload,
 };
-
-/// The error code of a file that did not reach the owner's store.
-pub(super) const UPLOAD_FAILED: &str = "TableUploadFailed";
 
 /// The owner's choices for a new version of a table.
 #[derive(Debug)]

@@ -91,7 +91,7 @@ async fn use_file(
         found.page(visit, files, contract, Some(problem), None)
     };
     let mut host = HostPermission::read(visit.service(), contract).await?;
-    if let Err(why) = host.choose_for_upload(&file.host_choice) {
+    if let Err(why) = host.choose(&file.host_choice) {
         return reject(Problem::new(why)).await;
     }
     if own_grant(visit.service(), contract, name).await?.has_key_service && !file.moves_key {

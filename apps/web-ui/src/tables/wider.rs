@@ -153,7 +153,7 @@ impl<'a> WiderDraft<'a> {
         let mut host_problem = None;
         if !form.is_empty() {
             host_problem = host
-                .choose_for_upload(value_of(form, host_permission::FIELD).unwrap_or_default())
+                .choose(value_of(form, host_permission::FIELD).unwrap_or_default())
                 .err();
         } else if host.is_offered() {
             host.is_allowed = service

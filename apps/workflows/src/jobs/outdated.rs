@@ -155,9 +155,12 @@ impl fmt::Display for StoppedJob {
             (_, runs) => format!("{runs} runs left"),
         };
         let reason = match self.reason {
-            StopReason::Pinned => "was proposed without --later-versions",
-            StopReason::OtherFormat => "reads later versions only in the previous format",
-            StopReason::OtherColumns => "was written for the previous columns",
+            StopReason::Pinned => "stops until it is approved again, because it was proposed without --later-versions",
+            StopReason::OtherFormat => "stops until it is approved again, because it reads only the previous format",
+            StopReason::OtherColumns => {
+                "stays approved and will read the new version, but was written for the previous columns. It can fail or \
+                 give wrong results, so tell its author"
+            }
         };
         write!(f, "{} (version {}, {progress}) {reason}", self.name, self.version)
     }

@@ -461,6 +461,7 @@ class Member:
         private_outputs: Sequence[str] = (),
         engine: str | None = None,
         workers: int | None = None,
+        error_details: bool = False,
     ) -> Job:
         """Proposes a script, notebook or directory as a job's next version, with the options of `cgs job propose`.
 
@@ -471,7 +472,8 @@ class Member:
         `"sql"`, `"standard"`, `"ml"`, `"spark"` or the path of a lock file. Each private output has the form
         `model.json=birch:200KiB`, followed by `:` and the recipient's `job_key` unless you are the recipient. With
         `engine="spark"`, the script runs on a driver and `workers` other runners (default: 2), and the limits apply to
-        each runner. Read the returned job's `notes`.
+        each runner. With `error_details`, a failed run on imported tables shows whole messages, which can quote rows.
+        Read the returned job's `notes`.
         """
         body = {
             **source_fields(script, main, include),
@@ -489,6 +491,8 @@ class Member:
         }
         if private_outputs:
             body["privateOutputs"] = as_list("private_outputs", private_outputs)
+        if error_details:
+            body["errorDetails"] = True
         return parse_job(self._agent.ask("POST", path("contracts", contract, "jobs"), body).value)
 
     def job_key(self, contract: str) -> str:

@@ -63,8 +63,7 @@ pub(crate) struct ProvideArgs {
     #[arg(long, value_name = "DIR")]
     to: Option<PathBuf>,
 
-    /// Replace any other data or secret with this name, infer the types anew, and upload all files again to your
-    /// profile's store
+    /// Replace any other data or secret with this name, and upload all files again to your profile's store
     #[arg(long)]
     replace: bool,
 
@@ -186,10 +185,7 @@ async fn ask_about_trusted_hosts(key: &mut KeyChoices, current: &CurrentData, se
 fn warn_of_stopped_jobs(stopped: &[StoppedJob], context: &Context) {
     if !stopped.is_empty() {
         let lines: String = stopped.iter().map(|job| format!("\n  {job}")).collect();
-        context.note(format!(
-            "warning: the new version stops these jobs, until they are proposed and approved again:{lines}\nA job that is \
-             proposed with --later-versions also reads later versions"
-        ));
+        context.note(format!("warning: the new version affects these jobs:{lines}"));
     }
 }
 

@@ -93,10 +93,15 @@ pub(super) fn with_key_service(mut key: KeyChoices, lineage: &Lineage, owner: &O
 pub(super) async fn check_choices(
     services: &ChosenServices,
     is_custody_chosen: bool,
+    may_exclude_hosts: bool,
     contract: &str,
     owner: &Owner<'_>,
 ) -> Result {
-    if let Some(obstacle) = services.hosts.obstacle().filter(|_| !services.allows_trusted_host) {
+    if let Some(obstacle) = services
+        .hosts
+        .obstacle()
+        .filter(|_| !services.allows_trusted_host && !may_exclude_hosts)
+    {
         return Err(usage!("nothing was provided, because {obstacle}"));
     }
     if services.grant.key.is_none() && !is_custody_chosen && uses_key_service(contract, owner).await? {

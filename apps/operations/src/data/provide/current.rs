@@ -10,17 +10,16 @@ use workflows::{
     tables::PublishedTable,
 };
 
-use super::{Content, ProvidedData, journal, lineage::Lineage};
-use crate::data::{import::schema_of, owner::Owner, table::own_table};
-
-/// What the owner's machine has recorded about a data set.
-#[derive(Debug, Default)]
-pub struct RecordedData {
-    /// The version that was granted last from this machine.
-    pub granted: Option<ProvidedData>,
-    /// The addresses of the encrypted files that a removal could not delete.
-    pub leftovers: Vec<String>,
-}
+use super::{
+    Content, journal,
+    lineage::Lineage,
+    version::{ProvidedData, RecordedData},
+};
+use crate::data::{
+    import::{ImportedTable, schema_of},
+    owner::Owner,
+    table::own_table,
+};
 
 impl RecordedData {
     /// Reads the record under the contract, or under the latest contract that it has replaced.
@@ -119,6 +118,8 @@ impl CurrentData {
         let settled = previous.or(self.purpose);
         let purpose = match (wish, settled) {
             (Wish::Raw, _) => None,
+            // Raw data stays raw, so that repeating a command never publishes anything new.
+            (Wish::Default, _) if self.granted.is_some() || self.recorded.is_some() => previous,
             (Wish::Default, _) => previous.or(self.purpose.filter(|_| is_table)),
             (Wish::TableFor(wanted), Some(settled)) if wanted != settled => {
                 let subject = if previous.is_some() { &self.name } else { &self.contract };
@@ -148,6 +149,13 @@ impl CurrentData {
         let granted = self.granted.as_ref().filter(|_| self.is_imported());
         let shown = granted.map(|granted| granted.columns.is_some());
         recorded.map(|import| import.shares_columns).or(shown)
+    }
+
+    /// Returns whether `table` has a column whose name the current version lacks, or may lack.
+    pub fn lacks_names_of(&self, table: &ImportedTable) -> bool {
+        let agreed = self.agreed_schema().unwrap_or_default();
+        let mut columns = table.plan.schema().columns();
+        columns.any(|(name, _)| agreed.columns().all(|(known, _)| known != name))
     }
 
     /// Returns the jobs that can read the current version, and that could not run on `content`.

@@ -23,10 +23,7 @@ use toolkit::{
 };
 use workflows::owner_store::ProfileStore;
 
-use super::{
-    RecordedData,
-    version::{ProvidedData, address},
-};
+use super::version::{ProvidedData, RecordedData, address};
 use crate::data::{
     owner::Owner,
     record::{fingerprints, version_now},
@@ -245,6 +242,16 @@ impl Journal {
         let _ = self.save();
     }
 
+    /// Records that clean rooms may be receiving the new version's key, and deletes nothing. Only a table's new file becomes
+    /// the current one, which its owner may have to deliver. Other data is recognised by its previous grant when the command
+    /// is repeated.
+    pub(super) fn assume_granted(&mut self) {
+        if let Some(table) = self.next.take_if(|next| next.table.is_some()) {
+            self.record.granted = Some(table);
+            let _ = self.save();
+        }
+    }
+
     /// Records that the new version is granted. The previous version stays, because a clean room may still be reading it,
     /// and all older objects are deleted.
     pub(super) async fn commit(mut self, transaction: Option<String>) -> Result {
@@ -282,7 +289,10 @@ impl Journal {
         let mut failure = None;
         let Record { objects, granted, .. } = &mut self.record;
         let is_used = |object: &str| granted.iter().chain(previous).any(|version| version.has(object));
-        for (store, objects) in objects.iter_mut() {
+        // Until the owner has delivered a file that kept its key, clean rooms read an earlier one in another store.
+        let undelivered = granted.as_ref().filter(|data| data.shares_key());
+        let is_cleaned = |store: &ProfileStore| undelivered.is_none_or(|data| data.store == *store);
+        for (store, objects) in objects.iter_mut().filter(|(store, _)| is_cleaned(store)) {
             let unused: Vec<String> = objects.iter().filter(|object| !is_used(object)).cloned().collect();
             count += unused.len();
             let store = &*store;

@@ -1,4 +1,4 @@
-//! What the owner's machine remembers about one version of a data set.
+//! What the owner's machine remembers about a data set.
 
 use std::{collections::BTreeSet, path::PathBuf};
 
@@ -6,6 +6,15 @@ use crypto::age::Recipient;
 use serde::{Deserialize, Serialize};
 use tabular::typed::Schema;
 use workflows::owner_store::ProfileStore;
+
+/// What the owner's machine has recorded about a data set.
+#[derive(Debug, Default)]
+pub struct RecordedData {
+    /// The version that was granted last from this machine.
+    pub granted: Option<ProvidedData>,
+    /// The addresses of the encrypted files that a removal could not delete.
+    pub leftovers: Vec<String>,
+}
 
 /// A version of a data set.
 #[derive(Debug, Serialize, Deserialize)]
@@ -40,8 +49,7 @@ pub struct TableFile {
     pub id: Option<String>,
     /// The public half of the granted key, which can encrypt files but not read them.
     pub(super) public_key: Option<String>,
-    /// Whether the granted key also opens the file before this one.
-    pub shares_key: bool,
+    pub(super) shares_key: bool,
     pub has_key_service: bool,
 }
 
@@ -70,6 +78,11 @@ impl ProvidedData {
     /// Returns the time of encryption, in seconds since the Unix epoch.
     pub fn time(&self) -> i64 {
         i64::try_from(self.number / 1000).unwrap_or_default()
+    }
+
+    /// Returns whether the granted key also opens the file before this one.
+    pub fn shares_key(&self) -> bool {
+        self.table.as_ref().is_some_and(|table| table.shares_key)
     }
 
     pub(super) fn has(&self, object: &str) -> bool {

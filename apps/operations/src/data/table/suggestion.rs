@@ -44,7 +44,7 @@ pub async fn suggest(
     let budget = budget.ok_or_else(|| {
         usage!("{contract} has no privacy budget for your data, so queries cannot use it. Add one in its next version")
     })?;
-    let mut found = read(original, options, contract_key(service, contract).await?).await?;
+    let mut found = read(original, options, contract_key(service, contract).await?, u64::MAX).await?;
     if !supports_people_3(service, contract).await? {
         found.restrict_to_people_2();
     }
@@ -58,17 +58,35 @@ pub async fn suggest(
 /// Returns the published description `current`, extended to the values and ranges that the file suggests. No column is
 /// added, because the owner may have left it out on purpose.
 pub async fn suggest_wider(current: &Table, original: &Original) -> Result<Table> {
-    let options = ReadOptions {
-        person: Some(current.person.header().to_owned()),
-        sheet: current.sheet.clone(),
-        encoding: current.encoding.clone(),
-    };
-    let found = read(original, options, Some(own_key(current))).await?;
+    let found = read(original, options_of(current), Some(own_key(current)), u64::MAX).await?;
     let mut wider = current.clone();
     if let Some(suggested) = found.table(&current.data, &current.budget) {
         widen_to(&mut wider, &suggested);
     }
     Ok(wider)
+}
+
+/// Returns the headers of the file's columns that a description leaves out.
+pub async fn undescribed_columns(table: &Table, original: &Original) -> Result<Vec<String>> {
+    let mut found = read(original, options_of(table), Some(own_key(table)), 1 << 16)
+        .await?
+        .columns;
+    let columns = table.columns.iter().map(|(name, column)| column.from().unwrap_or(name));
+    let described: Vec<&str> = columns.chain([table.person.header()]).collect();
+    found.retain(|column| {
+        !described
+            .iter()
+            .any(|header| header.eq_ignore_ascii_case(&column.header))
+    });
+    Ok(found.into_iter().map(|column| column.header).collect())
+}
+
+fn options_of(table: &Table) -> ReadOptions {
+    ReadOptions {
+        person: Some(table.person.header().to_owned()),
+        sheet: table.sheet.clone(),
+        encoding: table.encoding.clone(),
+    }
 }
 
 /// Extends each column of `table` to the column of `suggested` that has the same header. Returns the other columns of
@@ -137,7 +155,7 @@ pub fn unknown_person_error(found: &Guess, from: &IoLocation) -> CliError {
     )
 }
 
-async fn read(original: &Original, options: ReadOptions, key: Option<ContractKey>) -> Result<Guess> {
+async fn read(original: &Original, options: ReadOptions, key: Option<ContractKey>, max_bytes: u64) -> Result<Guess> {
     let original = original.clone();
     InterruptibleWork::run(move |work| {
         let hints = KeyHints {
@@ -147,7 +165,7 @@ async fn read(original: &Original, options: ReadOptions, key: Option<ContractKey
         };
         let found = original.open().and_then(|source| {
             let source = source.with_sheet(options.sheet).with_encoding(options.encoding);
-            with_progress(source, work, |source| guess_with_hints(source, u64::MAX, hints))
+            with_progress(source, work, |source| guess_with_hints(source, max_bytes, hints))
         });
         found.map_err(|why| to_cli_error(why, &original.place(), &original.place()))
     })

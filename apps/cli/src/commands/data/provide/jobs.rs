@@ -7,7 +7,7 @@ use operations::data::{
 };
 use tabular::typed::{ColumnChoice, ImportError, Options, Question};
 use toolkit::{
-    error::{Result, bail},
+    error::{Result, bail, usage},
     output::confirmation,
 };
 
@@ -52,7 +52,7 @@ pub(super) async fn import(
         header: args.jobs.header.clone(),
         sheet: args.sheet.clone(),
         encoding: args.encoding.clone(),
-        agreed: current.agreed_schema().filter(|_| !args.replace),
+        agreed: current.agreed_schema(),
     };
     let mut table = loop {
         match ImportedTable::inspect(original.clone(), options.clone()).await? {
@@ -61,7 +61,8 @@ pub(super) async fn import(
                 if confirmation::has_terminal() =>
             {
                 for question in &questions {
-                    options.columns.insert(question.column.clone(), ask(question, context)?);
+                    let answer = (question.column.clone(), ask(question, context)?);
+                    options.columns = merge_choices(std::mem::take(&mut options.columns).into_iter().chain([answer]));
                 }
             }
             Err(why) => return Err(to_cli_error(&why, &original)),
@@ -71,14 +72,24 @@ pub(super) async fn import(
     for change in table.plan.changes() {
         context.note(format!("warning: {change}"));
     }
-    let given = (args.jobs.share_columns || args.jobs.no_share_columns).then_some(args.jobs.share_columns);
-    table.shares_columns = match given.or(current.shares_columns()) {
-        Some(shares) => shares,
-        None => {
-            confirmation::ask("show these names and types, but no values, to the contract's parties?")? == Some(true)
-        }
-    };
+    table.shares_columns = decide_sharing(&args.jobs, &table, current)?;
     Ok(table)
+}
+
+/// An earlier agreement covers only the names that the owner saw then.
+fn decide_sharing(args: &JobTableArgs, table: &ImportedTable, current: &CurrentData) -> Result<bool> {
+    let given = (args.share_columns || args.no_share_columns).then_some(args.share_columns);
+    let before = current.shares_columns();
+    if let Some(shares) = given.or(before.filter(|shares| !shares || !current.lacks_names_of(table))) {
+        return Ok(shares);
+    }
+    match confirmation::ask("show these names and types, but no values, to the contract's parties?")? {
+        None if before.is_some() => bail!(
+            "nothing was provided, because the parties would see the names of new columns. Pass --share-columns or \
+             --no-share-columns"
+        ),
+        answer => Ok(answer == Some(true)),
+    }
 }
 
 fn ask(question: &Question, context: &Context) -> Result<ColumnChoice> {
@@ -87,10 +98,11 @@ fn ask(question: &Question, context: &Context) -> Result<ColumnChoice> {
         .map(|((choice, meaning), number)| format!("\n  {number}. {meaning} ({choice})"))
         .collect();
     context.note(format!("{}{listed}", describe_question(question)));
-    let answer = confirmation::ask_line("type a number, or press Enter to stop:")?.unwrap_or_default();
+    let answer = confirmation::ask_line("type a number or a choice, or press Enter to stop:")?.unwrap_or_default();
     let index = answer.parse::<usize>().ok().and_then(|number| number.checked_sub(1));
     match index.and_then(|index| question.choices.get(index)) {
         Some((choice, _)) => Ok(choice.clone()),
-        None => bail!("nothing was provided"),
+        None if answer.is_empty() => bail!("nothing was provided"),
+        None => answer.parse().map_err(|why| usage!("nothing was provided: {why}")),
     }
 }

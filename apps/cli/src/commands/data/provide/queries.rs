@@ -40,11 +40,14 @@ pub(super) struct QueryTableArgs {
     /// Omit invalid values, and accept many values outside the description
     #[arg(long)]
     leave_out: bool,
+    /// Consent to queries again, if the table has been withdrawn
+    #[arg(long)]
+    restore: bool,
 }
 
 impl QueryTableArgs {
     pub(super) fn is_given(&self) -> bool {
-        self.person.is_some() || self.description.is_some() || self.widen || self.leave_out
+        self.person.is_some() || self.description.is_some() || self.widen || self.leave_out || self.restore
     }
 }
 
@@ -59,6 +62,7 @@ pub(super) async fn check(
     let CurrentData { contract, name, .. } = current;
     session.require_accepted(contract).await?;
     let published = current.table.as_ref().map(|table| &table.newest().table);
+    let is_restored = is_restored(args.queries.restore, current, session, context).await?;
     let mut warnings = Vec::new();
     let description = match (&args.queries.description, published) {
         (Some(file), _) => {
@@ -79,22 +83,43 @@ pub(super) async fn check(
     let offers_widening = published.is_some() && args.queries.description.is_none() && !args.queries.widen;
     let mut checked = convert(description, offers_widening, args.queries.leave_out, &original, context).await?;
     print_report(&checked.report.clone().with_warnings(warnings), context);
+    // The first description has warned about these, but a later file can have new columns. The file is valid without them.
+    if published.is_some()
+        && let Ok(omitted) = table::undescribed_columns(checked.description(), &original).await
+        && !omitted.is_empty()
+    {
+        context.note(format!(
+            "note: the description leaves out the columns {omitted:?}. To add one, pass a wider --description"
+        ));
+    }
     if published != Some(checked.description()) {
         context.note(describe(checked.description(), published));
         announce(checked.description(), published.is_some(), contract, session, context).await?;
     }
-    if let Some(table) = &current.table {
-        // Providing a removed table restores it, as for any other data. A pause is meant to outlast a refresh.
-        let state = TableState::read(session, contract, table).await?;
-        checked.gives_consent = state == TableState::Withdrawn;
-        if state == TableState::Paused {
-            let document = &table.first.document;
-            context.remark(&format!(
-                "note: {name} stays paused. To allow queries again, run: cgs consent give {contract} --document {document}"
-            ));
-        }
-    }
+    checked.gives_consent = is_restored;
     Ok(checked)
+}
+
+/// Returns whether the owner takes a withdrawal back. A script that refreshes a table must end neither that nor a pause.
+async fn is_restored(is_wanted: bool, current: &CurrentData, session: &Session, context: &Context) -> Result<bool> {
+    let CurrentData { contract, name, .. } = current;
+    let Some(table) = &current.table else { return Ok(false) };
+    let state = TableState::read(session, contract, table).await?;
+    if state == TableState::Paused {
+        let document = &table.first.document;
+        context.remark(&format!(
+            "note: {name} stays paused. To allow queries again, run: cgs consent give {contract} --document {document}"
+        ));
+    }
+    if state != TableState::Withdrawn {
+        return Ok(false);
+    }
+    if is_wanted || confirmation::ask(&format!("{name} has been withdrawn. Restore it?"))? == Some(true) {
+        return Ok(true);
+    }
+    Err(usage!(
+        "nothing was provided, because {name} has been withdrawn from {contract}. To restore it, pass --restore"
+    ))
 }
 
 /// Returns the description for a later file of a published table.

@@ -68,12 +68,12 @@ impl Step {
     /// Takes the step with a command, and returns the text of its refusal.
     fn type_in(self, site: &Site) -> Option<String> {
         let line = match self {
-            Self::Publish(_) | Self::Refresh(_) => "provide study patients.csv --allow-trusted-host".into(),
+            Self::Publish(_) | Self::Refresh(_) => "provide study patients.csv --allow-trusted-host --restore".into(),
             Self::Widen(_) => "provide study patients.csv --widen".into(),
             Self::Withdraw => "remove study patients".into(),
-            Self::Import(_, "") => "provide work claims.csv --allow-trusted-host --share-columns".into(),
-            Self::Import(_, choice) => format!("provide work claims.csv --column {choice}"),
-            Self::Remove => "remove work claims".into(),
+            Self::Import(_, "") => "provide lab claims.csv --allow-trusted-host --share-columns".into(),
+            Self::Import(_, choice) => format!("provide lab claims.csv --column {choice}"),
+            Self::Remove => "remove lab claims".into(),
         };
         let output = site.owner.run_line(&format!("data {line}"));
         (output.code != 0).then_some(output.err)
@@ -82,7 +82,7 @@ impl Step {
     /// Takes the step in a browser, and returns the text of its refusal.
     fn click(self, site: &Site, browser: &Client) -> Option<String> {
         let form = browser.get("/ui/contracts/study/data");
-        let other = browser.get("/ui/contracts/work/data");
+        let other = browser.get("/ui/contracts/lab/data");
         let [token, host] = ["form_token", "allow-trusted-host"].map(|name| (name, form.field(name)));
         assert_eq!(other.field(host.0), host.1);
         let upload = |url: &str, file: &str| {
@@ -123,7 +123,7 @@ impl Step {
             }
             Self::Import(_, choice) => {
                 return sign(
-                    &upload("/ui/contracts/work/data", "claims.csv").location,
+                    &upload("/ui/contracts/lab/data", "claims.csv").location,
                     "describe",
                     ("columns", choice),
                 );
@@ -133,7 +133,7 @@ impl Step {
                 return (!page.contains("The new file was encrypted.")).then_some(page);
             }
             Self::Withdraw => browser.post(&format!("{TABLE}/take-back"), &[token]),
-            Self::Remove => browser.post("/ui/contracts/work/data/claims/remove-data", &[token]),
+            Self::Remove => browser.post("/ui/contracts/lab/data/claims/remove-data", &[token]),
         };
         (response.status != 303).then_some(response.text)
     }
@@ -151,7 +151,7 @@ impl Step {
                 .collect();
             return Some(wards.join(" "));
         }
-        let plan = site.read_table("work", "claims")?;
+        let plan = site.read_table("lab", "claims")?;
         let columns: Vec<_> = plan
             .schema()
             .columns()
@@ -159,7 +159,7 @@ impl Step {
             .collect();
         let listed = site
             .owner
-            .online("me", async |service| service.described_inputs("work").await);
+            .online("me", async |service| service.described_inputs("lab").await);
         assert_eq!(json!(listed[0].columns), json!(columns));
         assert_eq!(columns[0]["type"], "text");
         Some(format!(
@@ -174,7 +174,7 @@ fn site() -> Site {
     let roles = "--party member0 --reviewer member0 --recipient member0";
     Site::new(&[
         &format!("study --for queries {roles}"),
-        &format!("work --for jobs {roles}"),
+        &format!("lab --for jobs {roles}"),
     ])
 }
 
@@ -218,16 +218,28 @@ fn d134_refresh_keeps_a_pause_and_removal_finds_the_files_of_an_older_web_ui() {
     let site = site();
     let step = Step::Publish("heart lungs");
     step.write_file(&site);
-    // The name of raw data that this profile provided is free for its table.
-    site.owner
-        .run_json("data provide study patients.csv --allow-trusted-host --raw");
-    assert_eq!(site.owner.run_json("table list study"), json!([]));
+    // Raw data stays raw until the owner asks for a table, which can then take its name.
+    for options in ["--allow-trusted-host --raw", ""] {
+        site.owner
+            .run_json(&format!("data provide study patients.csv {options}"));
+        assert_eq!(site.owner.run_json("table list study"), json!([]));
+    }
     assert_eq!(step.type_in(&site), None);
     site.owner
         .run_line("consent withdraw study --document study.patients")
         .expect_exit(0);
     assert_eq!(step.type_in(&site), None);
     assert_eq!(site.owner.run_json("table list study")[0]["state"], "paused");
+    let rows = fs::read_to_string(site.path("patients.csv")).unwrap();
+    site.write(
+        "patients.csv",
+        &rows
+            .replace('\n', ",tier\n")
+            .replace("t,tier", "t,1")
+            .replace("s,tier", "s,2"),
+    );
+    let said = site.owner.run_line("data provide study patients.csv").err;
+    assert!(said.contains(r#"leaves out the columns ["tier"]"#), "{said}");
     let refusal = site
         .owner
         .run_line("data provide study patients.csv --raw")
@@ -254,4 +266,58 @@ fn d134_refresh_keeps_a_pause_and_removal_finds_the_files_of_an_older_web_ui() {
     }
     assert_eq!(site.owner.run_json("data remove study patients")["deletedObjects"], 4);
     assert!(site.objects("").is_empty() && old.iter().all(|path| !path.exists()));
+    let refusal = site
+        .owner
+        .run_line("data provide study patients.csv --allow-trusted-host");
+    assert!(refusal.expect_exit(1).contains("--restore"));
+}
+
+#[test]
+fn d136_refresh_keeps_types_and_sharing_but_never_undoes_a_removal() {
+    let site = site();
+    let provide = |content: &str, options: &str| {
+        site.write("claims.csv", content);
+        site.owner
+            .run_line(&format!("--output json data provide lab claims.csv {options}"))
+    };
+    provide("zip\n02134\n", "--allow-trusted-host --share-columns").expect_exit(0);
+    let replaced = provide("zip\n10001\n", "--replace").out;
+    assert!(
+        replaced.contains(r#""type": "text""#) && replaced.contains(r#""sharesColumns": true"#),
+        "{replaced}"
+    );
+    assert!(
+        provide("zip,project\n10001,1\n", "")
+            .expect_exit(1)
+            .contains("names of new columns")
+    );
+
+    let server = Server::start(Interface::WebUi, &site.owner, "me");
+    let browser = server.client("lea");
+    let form = browser.get("/ui/contracts/lab/data");
+    let [token, host] = ["form_token", "allow-trusted-host"].map(|name| (name, form.field(name)));
+    let file = format!("@{}", site.path("claims.csv").display());
+    let here = browser
+        .upload("/ui/contracts/lab/data", &[token, host, ("file", &file)])
+        .location;
+    site.owner.run_json("data remove lab claims");
+    let preview = browser.get(&here);
+    let signed = browser.post(&format!("{here}/describe"), &[token, ("seen", preview.field("seen"))]);
+    assert!(signed.text.contains("has not been provided"), "{signed:#?}");
+    assert!(site.read_table("lab", "claims").is_none() && site.objects("").is_empty());
+}
+
+#[test]
+fn file_in_use_outlasts_refreshes_that_the_owner_has_yet_to_deliver() {
+    let site = site();
+    let step = Step::Refresh("heart lungs");
+    step.write_file(&site);
+    assert_eq!(step.type_in(&site), None);
+    site.owner.run_json("data store --remove");
+    let server = Server::start(Interface::WebUi, &site.owner, "me");
+    let browser = server.client("lea");
+    for _ in 0..2 {
+        assert_eq!(step.click(&site, &browser), None);
+    }
+    assert_eq!(step.read(&site).as_deref(), Some("heart lungs"));
 }
