@@ -79,6 +79,7 @@ def test_valid_sql_passes_without_a_note(text):
         ("FROM patients\nLEFT JOIN claims USING (person)", f"2: the join compares {KEYS}"),
         ("FROM patients\nNATURAL JOIN claims", f"2: the join compares {KEYS}"),
         ("FROM patients p, claims c WHERE p.person = c.person", "CAST(claims.person AS VARCHAR)"),
+        ("FROM patients p, claims c WHERE p.person = c.person", "TRY_CAST(patients.person AS BIGINT)"),
         (f"{JOIN} p.person IS NOT DISTINCT FROM c.person OR age = 1", KEYS),
         (f"{JOIN} (p.person, age) = (c.person, amount)", KEYS),
         (f"{JOIN} trim(p.person) = c.person", "an expression (text)"),

@@ -23,11 +23,12 @@ pub struct ImportedTable {
     pub(super) original: Original,
     /// Whether the contract's parties see the names and types of the columns.
     pub shares_columns: bool,
+    /// Whether the names could be the values of a first row, so that the owner must see them before they are shared.
+    pub is_header_doubtful: bool,
 }
 
 impl ImportedTable {
-    /// Reads the table without storing anything. The inner error is a problem that the owner can settle.
-    pub async fn inspect(original: Original, options: Options) -> Result<Result<Self, ImportError>> {
+    pub(super) async fn inspect(original: Original, options: Options) -> Result<Result<Self, ImportError>> {
         InterruptibleWork::run(move |work| Ok(Self::read(original, &options, work))).await
     }
 
@@ -35,8 +36,10 @@ impl ImportedTable {
         let mut progress = Progress::new(original.size, work);
         let plan = typed::inspect(&original.input(), options, &mut |bytes| advance(&mut progress, bytes));
         progress.end();
+        let plan = plan?;
         Ok(Self {
-            plan: plan?,
+            is_header_doubtful: !plan.is_header_certain(),
+            plan,
             original,
             shares_columns: false,
         })

@@ -69,6 +69,7 @@ pub enum NormalisationKind {
     TrailingZeros,
     Notation,
     Rounded,
+    FloatingPoint,
     DateOrder,
     TwoDigitYears,
     Midnight,

@@ -6,7 +6,7 @@ use askama::{Template, filters::Safe};
 use axum::{Extension, extract::Path};
 use http::StatusCode;
 use operations::data::{
-    import::{ImportedTable, describe_question, merge_choices, parse_choice},
+    import::{describe_question, merge_choices, parse_choice},
     provide::{Content, CurrentData, Handling, NAME_TAKEN},
 };
 use tabular::typed::{ImportError, Options, Question};
@@ -67,14 +67,14 @@ impl ImportFields {
         }
     }
 
-    fn options(&self, current: &CurrentData) -> Result<Options, String> {
+    fn options(&self) -> Result<Options, String> {
         let given = |text: &String| Some(text.clone()).filter(|text| !text.is_empty());
         Ok(Options {
             columns: merge_choices(self.columns.lines().map(parse_choice).collect::<Result<Vec<_>, _>>()?),
             header: given(&self.header).map(|names| names.split(',').map(str::to_owned).collect()),
             sheet: given(&self.sheet),
             encoding: given(&self.encoding),
-            agreed: current.agreed_schema(),
+            ..Options::default()
         })
     }
 }
@@ -171,7 +171,7 @@ impl<'a> ImportDraft<'a> {
             questions: Vec::new(),
             problem: None,
         };
-        match draft.fields.options(&draft.current) {
+        match draft.fields.options() {
             Ok(options) => draft
                 .inspect(options)
                 .await
@@ -182,7 +182,7 @@ impl<'a> ImportDraft<'a> {
     }
 
     async fn inspect(&mut self, options: Options) -> toolkit::error::Result {
-        match ImportedTable::inspect(self.file.original(), options).await? {
+        match self.current.inspect(self.file.original(), options).await? {
             Ok(mut table) => {
                 table.shares_columns = self.fields.shares_columns;
                 let report = table.plan.report().to_string();

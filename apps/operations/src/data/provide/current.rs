@@ -2,7 +2,7 @@
 
 use client::{ClientError, Precondition, Service};
 use protocol::imported_tables::{DescribedInput, is_imported};
-use tabular::typed::Schema;
+use tabular::typed::{ImportError, Options, Schema};
 use toolkit::error::{Result, argument};
 use workflows::{
     jobs::{StoppedJob, stopped_by},
@@ -13,9 +13,10 @@ use workflows::{
 use super::{
     Content, journal,
     lineage::Lineage,
-    version::{ProvidedData, RecordedData},
+    version::{ImportRecord, ProvidedData, RecordedData},
 };
 use crate::data::{
+    Original,
     import::{ImportedTable, schema_of},
     owner::Owner,
     table::own_table,
@@ -136,19 +137,37 @@ impl CurrentData {
         Ok(purpose.map_or(Handling::Raw, Handling::Table))
     }
 
+    /// Reads a table for jobs with the types of the current version, without storing anything. The inner error is a problem
+    /// that the owner can settle.
+    pub async fn inspect(&self, original: Original, options: Options) -> Result<Result<ImportedTable, ImportError>> {
+        // The importer trusts agreed names, but the previous import may only have assumed them.
+        let is_doubtful = options.header.is_none() && self.import().is_some_and(|import| import.is_header_doubtful);
+        let options = Options {
+            agreed: self.agreed_schema(),
+            ..options
+        };
+        let mut inspected = ImportedTable::inspect(original, options).await?;
+        if let Ok(table) = &mut inspected {
+            table.is_header_doubtful |= is_doubtful;
+        }
+        Ok(inspected)
+    }
+
+    fn import(&self) -> Option<&ImportRecord> {
+        self.recorded.as_ref()?.import.as_ref()
+    }
+
     /// Returns the names and types of the current version, as far as this machine or the service knows them.
-    pub fn agreed_schema(&self) -> Option<Schema> {
-        let recorded = self.recorded.as_ref().and_then(|data| data.import.as_ref());
+    fn agreed_schema(&self) -> Option<Schema> {
         let shared = || schema_of(self.granted.as_ref()?.columns.as_ref()?).ok();
-        recorded.map(|import| import.schema.clone()).or_else(shared)
+        self.import().map(|import| import.schema.clone()).or_else(shared)
     }
 
     /// Returns whether the owner shares the columns of the current version, or `None` unless that is an imported table.
     pub fn shares_columns(&self) -> Option<bool> {
-        let recorded = self.recorded.as_ref().and_then(|data| data.import.as_ref());
         let granted = self.granted.as_ref().filter(|_| self.is_imported());
         let shown = granted.map(|granted| granted.columns.is_some());
-        recorded.map(|import| import.shares_columns).or(shown)
+        self.import().map(|import| import.shares_columns).or(shown)
     }
 
     /// Returns whether `table` has a column whose name the current version lacks, or may lack.
@@ -180,8 +199,7 @@ impl CurrentData {
     }
 
     fn is_imported(&self) -> bool {
-        let is_recorded = self.recorded.as_ref().is_some_and(|data| data.import.is_some());
-        is_recorded
+        self.import().is_some()
             || self
                 .granted
                 .as_ref()

@@ -59,6 +59,8 @@ pub struct TableFile {
 pub struct ImportRecord {
     pub schema: Schema,
     pub shares_columns: bool,
+    /// Whether nothing has confirmed the names yet.
+    pub is_header_doubtful: bool,
 }
 
 impl ProvidedData {

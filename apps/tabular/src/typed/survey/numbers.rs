@@ -259,6 +259,15 @@ impl NumberSurvey {
             );
             notes.values(Code::TrailingZeros, fit.trailing_zeros, rest);
         }
+        let (_, places) = fit.places.unwrap_or_default();
+        if kind == ValueType::Double && places > MAX_PLACES {
+            let text = format!(
+                "A value has {places} decimal places, so the column holds floating-point numbers, whose sums are not \
+                 exact. For exact sums, use {}.",
+                option(name, "decimal")
+            );
+            notes.state(Code::FloatingPoint, 1, text);
+        }
         if matches!(kind, ValueType::Float | ValueType::Double) {
             notes.values(
                 Code::Rounded,

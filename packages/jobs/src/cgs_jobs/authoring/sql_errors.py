@@ -89,7 +89,7 @@ class BindError:
             pairs = [(table, one) for table, all_ in self._tables.items() for one in all_ if one.name.lower() == key]
             if len({column.kind for _, column in pairs}) > 1 or (pairs and self.is_about_in):
                 listed = " and ".join(f"{table}.{_shown(column.name)} is {column.kind}" for table, column in pairs)
-                return f". Here, {listed}. Compare the keys as text, with CAST(… AS VARCHAR)"
+                return f". Here, {listed}. CAST one key to the type of the other. As text, 007 differs from 7"
         return ""
 
     def _is_nowhere(self, name: str, text: SqlText) -> bool:
@@ -113,9 +113,13 @@ def describe_keys(comparison: Comparison, tables: Tables, *, is_spark: bool) -> 
         return f"{joined}. Join with ON, and CAST one key to the type of the other"
     other = next(side for side in sides if side.family != "text")
     cast = f"CAST({_reference(other, tables)[0] or '…'} AS {'STRING' if is_spark else 'VARCHAR'})"
+    advice = cast
+    if other.family == "number":
+        code = _reference(next(side for side in sides if side is not other), tables)[0] or "…"
+        advice = f"TRY_CAST({code} AS BIGINT) if 007 and 7 are the same key, or {cast} if they are not"
     return (
-        f"{joined}, which would convert the text, so that 007 matches 7 and other text fails the run. Join with ON and "
-        f"{cast}, or ask the owners to provide both keys with the same type (--column NAME=TYPE)"
+        f"{joined}, which would convert the text, so that 007 matches 7 and other text fails the run. Ask the owners "
+        f"to provide both keys with the same type (--column NAME=TYPE), or join with ON and {advice}"
     )
 
 

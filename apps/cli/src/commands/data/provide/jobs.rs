@@ -29,7 +29,7 @@ pub(super) struct JobTableArgs {
     /// Say how to read a column, as in amount=text, price=decimal-comma or paid=day-first; can be repeated
     #[arg(long = "column", value_name = "NAME=TYPE", value_parser = parse_choice)]
     columns: Vec<(String, ColumnChoice)>,
-    /// Names of the columns, for a file without a header row
+    /// Names of the columns, to confirm the header row or for a file without one
     #[arg(long, value_name = "NAME,NAME", value_delimiter = ',')]
     header: Option<Vec<String>>,
 }
@@ -52,10 +52,10 @@ pub(super) async fn import(
         header: args.jobs.header.clone(),
         sheet: args.sheet.clone(),
         encoding: args.encoding.clone(),
-        agreed: current.agreed_schema(),
+        ..Options::default()
     };
     let mut table = loop {
-        match ImportedTable::inspect(original.clone(), options.clone()).await? {
+        match current.inspect(original.clone(), options.clone()).await? {
             Ok(table) => break table,
             Err(ImportError::Ambiguous(questions) | ImportError::Misfits(questions))
                 if confirmation::has_terminal() =>
@@ -73,6 +73,13 @@ pub(super) async fn import(
         context.note(format!("warning: {change}"));
     }
     table.shares_columns = decide_sharing(&args.jobs, &table, current)?;
+    // On a terminal, the owner confirms the report.
+    if table.shares_columns && table.is_header_doubtful && !confirmation::has_terminal() {
+        bail!(
+            "nothing was provided, because the first row could hold values, which the parties would see as the names of \
+             the columns. To confirm the names, list them with --header NAME,NAME"
+        );
+    }
     Ok(table)
 }
 

@@ -280,6 +280,15 @@ fn d136_refresh_keeps_types_and_sharing_but_never_undoes_a_removal() {
         site.owner
             .run_line(&format!("--output json data provide lab claims.csv {options}"))
     };
+    // The first row of a file without a header must not become shared names, not even by a refresh.
+    let words = "Ann Lee,asthma\nBob Ray,flu\n";
+    provide(words, "--name words --allow-trusted-host").expect_exit(0);
+    assert!(
+        provide(words, "--name words --share-columns")
+            .expect_exit(1)
+            .contains("--header")
+    );
+    site.owner.run_json("data remove lab words");
     provide("zip\n02134\n", "--allow-trusted-host --share-columns").expect_exit(0);
     let replaced = provide("zip\n10001\n", "--replace").out;
     assert!(
