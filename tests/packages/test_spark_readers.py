@@ -1,4 +1,4 @@
-"""Awkward inputs give the same rows in a DuckDB job, a Spark job and a private query, or their owner is refused (D120)."""
+"""Awkward inputs give the same rows in DuckDB, in Spark and in a query, or their owner is refused (D120)."""
 
 from __future__ import annotations
 
