@@ -7,13 +7,14 @@ import json
 from collections import defaultdict
 from datetime import UTC, date, datetime
 from decimal import Decimal
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 import pytest
 
 import tools
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
     from pathlib import Path
 
 PEOPLE = [f"p{number}@mail.example" for number in range(90)]
@@ -29,7 +30,7 @@ def lines(*values: str, row: str = "{person},{value}") -> str:
 
 HEADER = "email,v\n"
 #: The content of each CSV file, and the three values that it means.
-TEXT_CASES = {
+TEXT_CASES: dict[str, tuple[str, list[Any]]] = {
     "zulu": (HEADER + lines("2026-03-01T08:00:00Z", "2026-03-01T20:00:00Z", "2026-03-02T02:00:00Z"), TIMES),
     "offsets": (
         HEADER + lines("2026-03-01T09:00:00+01:00", "2026-03-01T15:00:00-05:00", "2026-03-01T21:00:00-05:00"),
@@ -44,7 +45,7 @@ TEXT_CASES = {
     "title": ("Claims of March\n" + HEADER + lines("0.5", "9.5", "12.5"), NUMBERS),
     "western": (HEADER + lines("Köln", "Genève", "Århus"), ["Köln", "Genève", "Århus"]),
 }
-EXPECTED = {name: values for name, (_, values) in TEXT_CASES.items()} | {
+EXPECTED: dict[str, list[Any]] = {name: values for name, (_, values) in TEXT_CASES.items()} | {
     "plain": NUMBERS,
     "manifest": NUMBERS,
     "partitions": NUMBERS,
@@ -83,12 +84,13 @@ def inputs(tmp_path_factory: pytest.TempPathFactory) -> dict[str, Path]:
 def assert_values(name: str, rows: dict[str, str]) -> None:
     """Compares the text of each person's value with what the input means."""
     expected = EXPECTED[name]
-    parse = {
+    parsers: dict[type, Callable[[str], object]] = {
         Decimal: Decimal,
         date: date.fromisoformat,
         datetime: lambda text: datetime.fromisoformat(text.removesuffix("+00")).replace(tzinfo=UTC),
         str: str,
-    }[type(expected[0])]
+    }
+    parse = parsers[type(expected[0])]
     found = {person: parse(text) if text else None for person, text in rows.items()}
     assert found == {person: expected[n % 3] for n, person in enumerate(PEOPLE)}, name
 

@@ -113,6 +113,9 @@ def test_spark_converts_more_than_plain_values_only_if_no_use_could_need_the_tex
     ):
         assert needs_values(text, "d"), text
     assert not needs_values("SELECT d, count(*) FROM v GROUP BY d", "d")
+    since = "SELECT 1 FROM v WHERE d >= :since"
+    assert needs_values(since, "d", {"since": "2024-01-15"})
+    assert not needs_values(since, "d", {"since": "2024/01/15"})
     for text in (
         "SELECT to_date(coalesce(e, d, f), 'M/d/yyyy') FROM v",
         "SELECT substr(x, 1, 2) FROM (SELECT d AS x FROM v)",
@@ -122,6 +125,7 @@ def test_spark_converts_more_than_plain_values_only_if_no_use_could_need_the_tex
         "SELECT 1 FROM v WHERE d LIKE '12%'",
         "SELECT 1 FROM v WHERE d > '12/25/2025'",
         "SELECT 1 FROM v JOIN w ON v.d = w.e",
+        "SELECT 1 FROM v JOIN w ON v.d >= w.e",
         "SELECT 1 FROM v JOIN w USING (n, d)",
         "SELECT 1 FROM w WHERE e IN (SELECT d FROM v)",
     ):

@@ -1,6 +1,7 @@
 """Finds how an SQL script uses a column, from its text alone. Names are compared without regard to case."""
 
 import re
+from collections.abc import Mapping
 from enum import Enum, auto
 from functools import cache
 
@@ -34,11 +35,14 @@ def refers_to(script: str, name: str) -> bool:
     return bool(_places(_tokens(script), name))
 
 
-def needs_values(script: str, name: str) -> bool:
+def needs_values(script: str, name: str, parameters: Mapping[str, object] | None = None) -> bool:
     """Returns whether a Spark script compares, sorts or adds a column, and has no use for it that could need its text.
 
     Any use that is not recognised counts as a use of the text, including an alias that the script refers to.
     """
+    for key, value in (parameters or {}).items():
+        if isinstance(value, str) and not _CONSTANT.fullmatch(f"'{value}'"):
+            script = re.sub(rf"(?<!:):{re.escape(key)}\b", "'text'", script)
     tokens = _tokens(script)
     uses = {_use(tokens, place - 2 * (tokens[place - 1] == "."), place) for place in _places(tokens, name)}
     return _Use.VALUE in uses and _Use.OTHER not in uses
@@ -58,8 +62,7 @@ def _use(tokens: tuple[str, ...], first: int, last: int) -> _Use:
         return _Use.NEUTRAL if function == "count" else _Use.OTHER
     for operator, other in ((after, tokens[last + 2]), (before, tokens[first - 2])):
         if operator in _ORDERINGS | _EQUALITIES and "||" not in (before, after):
-            is_ordered = operator in _ORDERINGS and not other.startswith(("'", '"'))
-            return _Use.VALUE if is_ordered or _CONSTANT.fullmatch(other) else _Use.OTHER
+            return _Use.VALUE if _CONSTANT.fullmatch(other) else _Use.OTHER
     return _use_in_list(tokens, first, last) if before in ("select", "distinct", "by", ",") else _Use.OTHER
 
 

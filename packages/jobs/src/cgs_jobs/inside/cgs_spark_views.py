@@ -6,6 +6,7 @@ from functools import reduce
 from pathlib import Path
 from urllib.parse import unquote
 
+import cgs_job
 import cgs_raw
 from cgs_columns import Column
 from cgs_conversions import OPTIONAL, PLAIN, Conversion
@@ -153,8 +154,14 @@ def _conversions(values: set[str], candidates: Sequence[Conversion] = (*PLAIN, *
 
 
 def _is_header(first: Sequence[str | None], sample: Sequence[Sequence[str | None]], script: str) -> bool:
-    """As in DuckDB, the first line is a row if some columns are not text, and it suits the types of all those."""
+    """As in DuckDB, the first line is a row if some columns are not text, and it suits the types of all those.
+
+    Consecutive years are names, as in `region,2024,2025`.
+    """
     if any(refers_to(script, name) for name in first if name):
+        return True
+    years = [int(name) for name in first if name and re.fullmatch(r"(19|20)\d\d", name)]
+    if len(years) > 1 and years == list(range(years[0], years[0] + len(years))):
         return True
     typed = [(value, _conversions(_values(sample, position))) for position, value in enumerate(first) if value]
     fits = [any(one.could_read([value]) for one in conversions) for value, conversions in typed if conversions]
@@ -171,7 +178,7 @@ def _with_types(
     columns = []
     for position, name in enumerate(names[:count]):
         values = _values(sample, position)
-        candidates = [*PLAIN, *OPTIONAL] if needs_values(script, name) else PLAIN
+        candidates = [*PLAIN, *OPTIONAL] if needs_values(script, name, cgs_job.parameters) else PLAIN
         columns.append(Column(f"c{position}", _conversions(values, candidates), fallbacks=() if values else candidates))
 
     spark = rows.sparkSession
