@@ -176,7 +176,13 @@ impl Libraries {
 
     fn environment_folder(&self) -> Result<PathBuf> {
         let content = format!("{}{}", self.requirements, self.beside.unwrap_or_default());
-        data_folder(reuse::FOLDER_NAME, &content)
+        let folder = data_folder(reuse::FOLDER_NAME, &content)?;
+        if reuse::is_shipped(&content) {
+            return Ok(folder);
+        }
+        // A party can vary its lock until a short digest equals that of another environment.
+        let digest = hex::encode(crypto::sha256(content.as_bytes()));
+        Ok(folder.with_file_name(format!("{}-{digest:.32}", reuse::FOLDER_NAME)))
     }
 
     pub(crate) fn are_installed_for(&self, python: &Path) -> bool {

@@ -27,6 +27,13 @@ const QUERY_ENVIRONMENTS: [(&str, &str); 2] = [
 ];
 const LOCK_INTERVAL: Duration = Duration::from_millis(100);
 
+/// Returns whether cgs ships an environment with exactly these requirements, including those beside them.
+pub(super) fn is_shipped(content: &str) -> bool {
+    let mut of_jobs = Lock::SHIPPED_NAMES.into_iter().filter_map(Lock::named);
+    let mut of_queries = QUERY_ENVIRONMENTS.into_iter();
+    of_jobs.any(|lock| lock.text() == content) || of_queries.any(|(text, beside)| content == [text, beside].concat())
+}
+
 /// Waits until no other command installs an environment in `parent`, and calls `wait` meanwhile. Returns `None` if the
 /// file system has no locks, which can only cause a second download.
 pub(super) fn lock_installations(parent: &Path, mut wait: impl FnMut() -> Result) -> Result<Option<File>> {
