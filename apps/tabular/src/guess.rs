@@ -209,7 +209,7 @@ pub fn guess<'a>(source: impl Into<Source<'a>>, max_bytes: u64, person: Option<&
 pub fn guess_with_hints(source: Source<'_>, max_bytes: u64, hints: KeyHints<'_>) -> Result<Guess, FileError> {
     let sheet = source.sheet.clone();
     let encoding = source.encoding.clone();
-    let mut file = TableFile::open(source, header::find_publishable)?;
+    let mut file = TableFile::open(source, |readings| header::find_publishable(readings, hints.person))?;
     let headers = file.headers.clone();
     let names = derive_column_names(&headers);
     let mut sample: Vec<Vec<String>> = Vec::new();

@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 
+use super::placeholders::is_placeholder_word;
 use crate::{
     NumberForm,
     values::{WrittenDay, WrittenNumber, is_digits, is_missing},
@@ -49,6 +50,7 @@ impl Evidence {
         let is_typed = |form: &Form| !matches!(form, Form::Words | Form::Code(_));
         let starts_like_name = header.starts_with(|c: char| c.is_alphabetic() || c == '_');
         if starts_like_name
+            && !is_placeholder_word(header)
             && !is_typed(&own)
             && nearly_all(&|form| is_typed(form) || (own == Form::Words && is_code(form)))
         {

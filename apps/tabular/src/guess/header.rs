@@ -64,7 +64,7 @@ pub(crate) fn find(readings: &[(u8, Vec<Vec<String>>)]) -> Result<Layout, FileEr
 }
 
 /// Like [`find`], but skips rows that could be a header or data only if the row below them clearly holds names.
-pub(super) fn find_publishable(readings: &[Reading]) -> Result<Layout, FileError> {
+pub(super) fn find_publishable(readings: &[Reading], person: Option<&str>) -> Result<Layout, FileError> {
     let layout = find(readings)?;
     if doubtful_title(&layout, readings).is_none() {
         return Ok(layout);
@@ -72,7 +72,7 @@ pub(super) fn find_publishable(readings: &[Reading]) -> Result<Layout, FileError
     let has_id = layout
         .headers
         .iter()
-        .any(|field| names_people(field) || suggests_ids(field));
+        .any(|field| names_people(field) || suggests_ids(field) || person == Some(field));
     match weigh(&layout, readings) {
         Evidence::Names => Ok(layout),
         Evidence::None | Evidence::OutsideCategories if has_id => Ok(layout),
@@ -93,6 +93,12 @@ pub(crate) fn doubtful_title(layout: &Layout, readings: &[Reading]) -> Option<us
     above
         .position(|row| filled(row) > 1 || row.iter().any(is_value))
         .or_else(|| (layout.at > MAX_TITLE_ROWS || readings.iter().any(is_table)).then_some(0))
+}
+
+/// Returns whether a row above the header row has as many values as that row, so that it is most likely data.
+pub(crate) fn skips_full_row(layout: &Layout, readings: &[Reading]) -> bool {
+    let mut above = rows_of(layout, readings).iter().take(layout.at);
+    above.any(|row| filled(row) >= filled(&layout.headers))
 }
 
 /// Compares the header row with the first rows below it.

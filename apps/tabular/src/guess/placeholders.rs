@@ -50,6 +50,11 @@ const DATES: [&str; 12] = [
 /// Maximum number of distinct placeholders in a column. Further spellings count as ordinary values.
 const MAX_PLACEHOLDERS: usize = 16;
 
+/// Returns whether `text` is a common word for a missing date or number.
+pub(super) fn is_placeholder_word(text: &str) -> bool {
+    WORDS.iter().any(|word| word.eq_ignore_ascii_case(text))
+}
+
 #[derive(Debug, Default)]
 pub(super) struct Placeholders(BTreeMap<String, Tally>);
 

@@ -27,7 +27,7 @@ use super::{
 use crate::{
     CellChange, FileError, FileFormat, FolderProblem,
     file::{CellKind, ExactRows, ExactStart, Layout},
-    guess::evidence::Evidence,
+    guess::{evidence::Evidence, header},
     key::is_total,
 };
 
@@ -96,7 +96,9 @@ fn read_parts(
             let found = layout::find(start.readings(), settings.header.as_deref(), &known, is_first)?;
             let position = found.position();
             if let Some(at) = found.doubtful_title {
-                if options.header.is_none() && Some(position.at) > settings.title_rows {
+                let is_known = Some(position.at) <= settings.title_rows
+                    && !header::skips_full_row(&found.layout, start.readings());
+                if options.header.is_none() && !is_known {
                     let title = start.into_rows(Layout { at, ..found.layout }, true, settings.has_backslash_escapes)?;
                     return Err(ImportError::DoubtfulTitle(title.line()));
                 }
@@ -145,7 +147,7 @@ fn read_parts(
     if evidence == Evidence::LikeValues {
         return Err(ImportError::NoHeader);
     }
-    findings.is_header_uncertain = evidence == Evidence::None;
+    findings.is_header_uncertain = evidence < Evidence::Names;
     Ok((findings, notes))
 }
 

@@ -108,7 +108,9 @@ fn header_is_certain_only_with_evidence() {
         ("name,q1\nAnn,3\n", true),
         ("name,smoker\nAnn,true\n", true),
         ("patient,ward\nP17,heart\nP204,lung\n", true),
-        (&wards, true),
+        // The first row can be the only one with a rare category.
+        (&wards, false),
+        ("Alice Smith,HIV,unknown\nBob Ray,flu,41\nCy Fox,cold,52\n", false),
         (words, false),
         ("Alice Smith,Rose Cottage\nBob Ray,12 High St\nCy Fox,3 Low Rd\n", false),
         ("Alice Smith,NA\nBob Ray,3\n", false),
@@ -145,4 +147,20 @@ fn first_row_that_resembles_its_columns_is_refused() {
             "{file}"
         );
     }
+}
+
+#[test]
+fn confirmed_title_does_not_excuse_a_data_row_in_a_refresh() {
+    let table = "a,b,c,d,e\n1,2,3,4,5\n6,7,8,9,10\n";
+    let confirmed = plan(&upload(format!("Report,Q1\n{table}")), &named("a,b,c,d,e")).unwrap();
+    assert!(plan(&upload(format!("Report,Q2\n{table}")), &after(&confirmed, "")).is_ok());
+    let why = refusal(format!("9,99,1,1,1\n{table}"), &after(&confirmed, ""));
+    assert!(matches!(why, ImportError::DoubtfulTitle(1)), "{why}");
+}
+
+#[test]
+fn chosen_person_column_confirms_the_header_of_a_query_table() {
+    let file = "Exported by,Ann\nlogin,tier,ward,site,kind\nann,gold,heart,york,new\nbob,blue,lung,hull,old\n";
+    let found = tabular::guess(file.as_bytes(), u64::MAX, Some("login")).unwrap();
+    assert_eq!((found.rows, found.person), (2, Some(0)));
 }
