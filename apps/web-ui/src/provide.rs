@@ -160,8 +160,12 @@ async fn receive(
     Path(contract): Path<String>,
     form: Multipart,
 ) -> Result {
-    let file = files.receive(&visit.site, &contract, None, form).await;
+    // A removal during a long upload must not be undone by it.
+    let receiving = files.receive(&visit.site, &contract, None, form);
+    let (read_at, file) = tokio::join!(visit.service().precondition(&contract), receiving);
     let file = file.map_err(|why| why.with_next_step(page_url(&contract), "Choose another file"))?;
+    let read_at = read_at.inspect_err(|_| files.remove(&file.id))?;
+    file.first_read_at.get_or_init(|| read_at);
     let mut host = HostPermission::read(visit.service(), &contract).await?;
     let mut prepared = match host.choose_for_upload(&file.host_choice) {
         Ok(()) => read_current(&visit, &file).await,

@@ -154,7 +154,7 @@ pub(super) fn schema_of(columns: &[SharedColumn]) -> Result<Schema> {
     ))
 }
 
-fn columns_of(schema: &Schema) -> Vec<SharedColumn> {
+pub(super) fn columns_of(schema: &Schema) -> Vec<SharedColumn> {
     let shared = |(name, kind): (&str, ValueType)| SharedColumn {
         name: name.to_owned(),
         kind: kind.to_string(),

@@ -7,6 +7,7 @@ use axum::{
     Extension,
     extract::{Multipart, Path},
 };
+use client::Precondition;
 use futures_util::future::join;
 use http::StatusCode;
 use operations::data::table::Publication;
@@ -112,7 +113,7 @@ pub(super) async fn upload(
 struct WiderDraft<'a> {
     visit: &'a PageContext,
     contract: &'a str,
-    found: LoadedTable,
+    read_at: Precondition,
     file: Arc<PendingUpload>,
     fields: WiderFields,
     destination: Destination,
@@ -148,6 +149,8 @@ impl<'a> WiderDraft<'a> {
             );
         }
         let file = files.get(contract, Some(&upload_label(name)), file).map_err(back)?;
+        // The form shows the permission for trusted hosts as it is now, and must not override a later change.
+        let read_at = *file.first_read_at.get_or_init(|| found.1);
         let proposed = propose_description(&file, &found.0.table).await.map_err(back)?;
         let mut host = HostPermission::read(service, contract).await?;
         let mut host_problem = None;
@@ -165,7 +168,7 @@ impl<'a> WiderDraft<'a> {
             visit,
             contract,
             fields: WiderFields::new(name, &found.0.table, &proposed, form),
-            found,
+            read_at,
             file,
             destination: Destination::read(visit.site.agent()),
             host,
@@ -266,7 +269,7 @@ pub(super) async fn sign(
         name,
         destination: &draft.destination,
         allows_trusted_host: draft.host.is_allowed,
-        read_at: draft.found.1,
+        read_at: draft.read_at,
     };
     if let Err(why) = version.sign(checked, &visit).await {
         stop_if_blocked(&why, contract)?;

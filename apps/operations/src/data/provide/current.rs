@@ -17,7 +17,7 @@ use super::{
 };
 use crate::data::{
     Original,
-    import::{ImportedTable, schema_of},
+    import::{ImportedTable, columns_of, schema_of},
     owner::Owner,
     table::own_table,
 };
@@ -47,6 +47,17 @@ impl RecordedData {
 async fn is_current(granted: &ProvidedData, lineage: &Lineage, owner: &Owner<'_>) -> Result<bool> {
     let id = owner.secret_id(&granted.name).ok_or(ClientError::NoIdentity)?;
     Ok(granted.is_stored_by(lineage.last_change(&id, owner.service).await?.as_deref()))
+}
+
+/// Returns whether a version's types still apply to a grant that another machine stored, or whose reply was lost.
+fn could_describe(data: &ProvidedData, granted: &DescribedInput) -> bool {
+    let is_same = |import: &ImportRecord| {
+        granted
+            .columns
+            .as_ref()
+            .is_none_or(|shared| *shared == columns_of(&import.schema))
+    };
+    is_imported(&granted.input.format) && data.import.as_ref().is_some_and(is_same)
 }
 
 /// How the owner wants a file to be read.
@@ -83,8 +94,10 @@ pub struct CurrentData {
     pub table: Option<PublishedTable>,
     /// The grant, as the parties see it.
     granted: Option<DescribedInput>,
-    /// The record of that grant, if it was made on this machine.
+    /// This machine's record of that grant, or of an earlier version with the same columns.
     recorded: Option<ProvidedData>,
+    /// Whether this machine last provided raw data under the name, even if its grant is gone.
+    was_raw: bool,
 }
 
 impl CurrentData {
@@ -92,11 +105,17 @@ impl CurrentData {
         let service = owner.service;
         let lineage = Lineage::read_current(contract, service).await?;
         let read_at = service.precondition(contract).await?;
+        let granted = own_input(contract, name, service).await?;
         let mut recorded = RecordedData::in_lineage(&lineage, name, owner)?.granted;
-        if let Some(granted) = &recorded
-            && !is_current(granted, &lineage, owner).await?
+        if let Some(data) = &recorded
+            && !is_current(data, &lineage, owner).await?
+            && !granted.as_ref().is_some_and(|granted| could_describe(data, granted))
         {
             recorded = None;
+        }
+        let mut was_raw = false;
+        for contract in lineage.contracts() {
+            was_raw |= journal::was_raw(contract, name, owner)?;
         }
         Ok(Self {
             contract: contract.to_owned(),
@@ -105,8 +124,9 @@ impl CurrentData {
             has_budget: !or_default(service.budgets(contract).await)?.is_empty(),
             read_at,
             table: own_table(contract, name, service).await?,
-            granted: own_input(contract, name, service).await?,
+            granted,
             recorded,
+            was_raw,
         })
     }
 
@@ -121,6 +141,7 @@ impl CurrentData {
             (Wish::Raw, _) => None,
             // Raw data stays raw, so that repeating a command never publishes anything new.
             (Wish::Default, _) if self.granted.is_some() || self.recorded.is_some() => previous,
+            (Wish::Default, Some(Purpose::Queries)) if self.was_raw => previous,
             (Wish::Default, _) => previous.or(self.purpose.filter(|_| is_table)),
             (Wish::TableFor(wanted), Some(settled)) if wanted != settled => {
                 let subject = if previous.is_some() { &self.name } else { &self.contract };
@@ -167,7 +188,7 @@ impl CurrentData {
     pub fn shares_columns(&self) -> Option<bool> {
         let granted = self.granted.as_ref().filter(|_| self.is_imported());
         let shown = granted.map(|granted| granted.columns.is_some());
-        self.import().map(|import| import.shares_columns).or(shown)
+        shown.or(self.import().map(|import| import.shares_columns))
     }
 
     /// Returns whether `table` has a column whose name the current version lacks, or may lack.

@@ -48,9 +48,20 @@ struct Record {
     /// The addresses of the objects that a removal could not delete.
     #[serde(default)]
     leftovers: Vec<String>,
+    /// The other versions that clean rooms may be reading, because the service's reply to a grant was lost.
+    #[serde(default)]
+    uncertain: Vec<ProvidedData>,
+    /// Whether the data was raw when it was removed.
+    #[serde(default)]
+    was_raw: bool,
 }
 
 impl Record {
+    fn is_raw(&self) -> bool {
+        let is_raw = |data: &ProvidedData| data.table.is_none() && data.import.is_none();
+        self.granted.as_ref().map_or(self.was_raw, is_raw)
+    }
+
     fn read(path: &Path) -> Result<Self> {
         let bytes = match fs::read(path) {
             Err(why) if why.kind() == io::ErrorKind::NotFound => return Ok(Self::default()),
@@ -242,14 +253,15 @@ impl Journal {
         let _ = self.save();
     }
 
-    /// Records that clean rooms may be receiving the new version's key, and deletes nothing. Only a table's new file becomes
-    /// the current one, which its owner may have to deliver. Other data is recognised by its previous grant when the command
-    /// is repeated.
+    /// Records that clean rooms may be receiving either the new version's key or the previous one. A table's new file counts
+    /// as the current one, because its owner may have to deliver it.
     pub(super) fn assume_granted(&mut self) {
-        if let Some(table) = self.next.take_if(|next| next.table.is_some()) {
-            self.record.granted = Some(table);
-            let _ = self.save();
+        let mut other = self.next.take();
+        if other.as_ref().is_some_and(|next| next.table.is_some()) {
+            std::mem::swap(&mut other, &mut self.record.granted);
         }
+        self.record.uncertain.extend(other);
+        let _ = self.save();
     }
 
     /// Records that the new version is granted. The previous version stays, because a clean room may still be reading it,
@@ -257,16 +269,20 @@ impl Journal {
     pub(super) async fn commit(mut self, transaction: Option<String>) -> Result {
         let next = self.next.take().map(|next| ProvidedData { transaction, ..next });
         self.record.leftovers.clear();
-        let previous = std::mem::replace(&mut self.record.granted, next);
-        self.delete_unused(previous.as_ref()).await.map(drop)
+        let mut previous = std::mem::take(&mut self.record.uncertain);
+        previous.extend(std::mem::replace(&mut self.record.granted, next));
+        self.delete_unused(&previous).await.map(drop)
     }
 
-    /// Deletes all objects and the record, and returns the number of objects.
+    /// Deletes all objects, and returns their number. The record of raw data stays, so that a script which provides it again
+    /// does not publish it as a table.
     pub(super) async fn delete_all(mut self) -> Result<usize> {
+        self.record.was_raw = self.record.is_raw();
         self.record.granted = None;
+        self.record.uncertain.clear();
         self.record.scope = Value::Null;
-        let deleted = self.delete_unused(None).await;
-        if deleted.is_ok() {
+        let deleted = self.delete_unused(&[]).await;
+        if deleted.is_ok() && !self.record.was_raw {
             fs::remove_file(&self.path).map_err(CliError::file(&self.path))?;
         } else {
             self.note_leftovers();
@@ -281,7 +297,7 @@ impl Journal {
         self.record.leftovers = addresses.collect();
     }
 
-    async fn delete_unused(&mut self, previous: Option<&ProvidedData>) -> Result<usize> {
+    async fn delete_unused(&mut self, previous: &[ProvidedData]) -> Result<usize> {
         let Record { parts, granted, .. } = &mut self.record;
         parts.retain(|_, part| granted.as_ref().is_some_and(|granted| granted.has(&part.object)));
         self.save()?;
@@ -329,6 +345,11 @@ fn fingerprint(key: &Identity) -> String {
 /// Returns whether the profile has uploaded anything for a data set, even if that is still in progress.
 pub(super) fn has_objects(contract: &str, name: &str, owner: &Owner<'_>) -> Result<bool> {
     Ok(!peek(contract, name, owner)?.objects.is_empty())
+}
+
+/// Returns whether the latest version that this machine provided was raw, even if it has been removed.
+pub(super) fn was_raw(contract: &str, name: &str, owner: &Owner<'_>) -> Result<bool> {
+    Ok(peek(contract, name, owner)?.is_raw())
 }
 
 pub(super) fn recorded(contract: &str, name: &str, owner: &Owner<'_>) -> Result<RecordedData> {

@@ -219,9 +219,9 @@ fn d134_refresh_keeps_a_pause_and_removal_finds_the_files_of_an_older_web_ui() {
     let step = Step::Publish("heart lungs");
     step.write_file(&site);
     // Raw data stays raw until the owner asks for a table, which can then take its name.
-    for options in ["--allow-trusted-host --raw", ""] {
-        site.owner
-            .run_json(&format!("data provide study patients.csv {options}"));
+    let repeat = "provide study patients.csv --allow-trusted-host";
+    for line in [&format!("{repeat} --raw"), repeat, "remove study patients", repeat] {
+        site.owner.run_json(&format!("data {line}"));
         assert_eq!(site.owner.run_json("table list study"), json!([]));
     }
     assert_eq!(step.type_in(&site), None);
@@ -290,6 +290,17 @@ fn d136_refresh_keeps_types_and_sharing_but_never_undoes_a_removal() {
     );
     site.owner.run_json("data remove lab words");
     provide("zip\n02134\n", "--allow-trusted-host --share-columns").expect_exit(0);
+    // Without the transaction, as after a lost reply, the grant cannot be recognised as this machine's.
+    for entry in fs::read_dir(site.owner.profiles.join("me")).unwrap() {
+        let path = entry.unwrap().path();
+        if let Some(text) = fs::read_to_string(&path)
+            .ok()
+            .filter(|text| text.contains("isHeaderDoubtful"))
+        {
+            fs::write(path, text.replace(r#""transaction":""#, r#""transaction":"9"#)).unwrap();
+        }
+    }
+    provide("zip\n10001\n", "").expect_exit(5);
     let replaced = provide("zip\n10001\n", "--replace").out;
     assert!(
         replaced.contains(r#""type": "text""#) && replaced.contains(r#""sharesColumns": true"#),
