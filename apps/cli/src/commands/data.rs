@@ -35,19 +35,20 @@ use key_option::DEFAULT_KEY_FILE;
 pub(crate) enum DataCommand {
     /// Provide a table, a file or a directory to one contract
     ///
-    /// Creates a key for this version, encrypts the data, checks that it arrives in your profile's store, and
-    /// grants the key to the contract's clean rooms. Without a store, the encrypted data is written to a
-    /// directory, and you send it to the clean room's operator. The key is not saved, so keep your original.
+    /// Creates a key for this version, encrypts the data, checks that it arrives in your profile's store,
+    /// and grants the key to the contract's clean rooms. Without a store, the encrypted data is written to
+    /// a directory, and you send it to the clean room's operator. The key is not saved, so keep your
+    /// original.
     ///
-    /// Repeat the command to refresh the data, or to continue after an interruption. Only the changed files of
-    /// a directory are uploaded again. The key service from `cgs data setup` and your earlier choices apply
-    /// until you change them.
+    /// Repeat the command to refresh the data, or to continue after an interruption. Only the changed files
+    /// of a directory are uploaded again. The key service from `cgs data setup` and your earlier choices
+    /// apply until you change them.
     ///
     /// Under a contract for jobs or queries, or with --table, a CSV file, a workbook, a Parquet file or a
-    /// directory of such parts is imported as a table, and the command shows what it found before anything is
-    /// signed. A table for jobs is stored as typed Parquet, and a refresh keeps its types. A table for queries
-    /// is described and published. Any other data is stored as it is, with a warning about columns of numbers
-    /// that contain text.
+    /// directory of such parts is imported as a table, and the command shows what it found before anything
+    /// is signed. A table for jobs is stored as typed Parquet, and a refresh keeps its types. A table for
+    /// queries is described and published. Any other data is stored as it is, with a warning about columns
+    /// of numbers that contain text.
     ///
     ///   cgs data provide trial patients.csv --share-columns
     ///   cgs data provide study claims.csv --person email
@@ -57,8 +58,8 @@ pub(crate) enum DataCommand {
     /// List the data that a contract's parties have provided, with its columns
     ///
     /// Shows each data set's owner, name and kind, the size of its encrypted file, and when it was granted.
-    /// For tables, it also shows the column names and types that the owner shares, but never values. Only the
-    /// contract's parties can run this command.
+    /// For tables, it also shows the column names and types that the owner shares, but never values. Only
+    /// the contract's parties can run this command.
     ///
     ///   cgs data list trial
     #[command(verbatim_doc_comment)]
@@ -213,7 +214,7 @@ pub(crate) enum TableCommand {
     Describe(table::DescribeArgs),
     /// Publish a table description and grant a contract's clean rooms access to the table
     ///
-    /// Use this command only if you manage the key yourself, because `cgs data provide` does all steps at once.
+    /// Use this command only if you manage the key yourself. `cgs data provide` does all steps at once.
     ///
     /// Once the table is published, analyses that you approve can query it. The signed description cannot
     /// be changed, and is permanently visible to anyone with a copy of the ledger. Pass the key that you
