@@ -130,11 +130,8 @@ pub fn provide<'a>(
         let mut journal = Journal::open(holder, name, owner)?;
         let (replaced, publication) = checks::check_name(&request, &content, &lineage, &journal, owner).await?;
         let key = checks::with_key_service(std::mem::take(&mut request.key), &lineage, owner)?;
-        // Replacing a published table's file is how its owner takes the permission for trusted hosts back.
-        let is_published = publication
-            .as_ref()
-            .is_some_and(|publication| !publication.is_new_table);
-        let may_exclude_hosts = is_published && key.trusted_host == Some(false);
+        // A table's description is useful without its rows, and a new file is how its owner takes the permission back.
+        let may_exclude_hosts = publication.is_some() && key.trusted_host == Some(false);
         let is_custody_chosen = key.in_service || replaced == Some(ReplacedSecret::PreviousVersion);
         let mut next = NextVersion::new(&request, key, replaced, &content, &journal, owner).await?;
         checks::check_choices(&next.services, is_custody_chosen, may_exclude_hosts, contract, owner).await?;

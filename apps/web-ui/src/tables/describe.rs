@@ -238,7 +238,7 @@ impl<'a> DescriptionDraft<'a> {
         fields.fill(form);
         let mut host = HostPermission::read(visit.service(), contract).await?;
         let choice = value_of(form, host_permission::FIELD);
-        let host_problem = host.choose_for_upload(choice.unwrap_or_default()).err();
+        let host_problem = host.choose(choice.unwrap_or_default()).err();
         Ok(Self {
             visit,
             contract,

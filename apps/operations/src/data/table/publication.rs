@@ -7,15 +7,13 @@ use toolkit::{
     error::{Result, usage},
     members::MemberDirectory,
 };
-use workflows::tables::{NewTable, Progress, PublishedTable, data_name, document};
+use workflows::tables::{NewTable, Progress, PublishedTable, data_name};
 
 /// A description that the owner can sign, or has already signed.
 #[derive(Debug)]
 pub struct Publication {
     new: NewTable,
     progress: Progress,
-    /// Whether this is the table's first description, and is still to be signed.
-    pub is_new_table: bool,
 }
 
 impl Publication {
@@ -38,12 +36,7 @@ impl Publication {
         let new = NewTable::new(contract, name, me, table).replacing_data(replaces_data);
         Ok(match new.progress(service).await? {
             Progress::Taken(why) => Err(why),
-            progress => Ok(Self {
-                is_new_table: !matches!(progress, Progress::Signed { .. })
-                    && progress.document() == Some(&document(contract, name)),
-                new,
-                progress,
-            }),
+            progress => Ok(Self { new, progress }),
         })
     }
 
