@@ -263,7 +263,8 @@ impl TermFields {
         set(key::SEALED, self.sealed.then_some(Value::Bool(true)));
         set(key::BUDGETS, self.budget.apply(&old)?);
         let has_no_roles = self.reviewers.is_empty() && self.recipients.is_empty();
-        let needs_roles = self.purpose.is_some() && (has_no_roles || !old.contains_key(key::RESULTS));
+        let has_results = self.purpose.is_some() || self.budget.is_chosen;
+        let needs_roles = has_results && (has_no_roles || !old.contains_key(key::RESULTS));
         let with_roles = needs_roles.then(|| self.with_default_roles());
         set(key::RESULTS, with_roles.as_ref().unwrap_or(self).results(&old)?);
         set(key::PRIVATE_OUTPUTS, self.private_outputs.then_some(Value::Bool(true)));
