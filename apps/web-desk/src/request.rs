@@ -275,7 +275,10 @@ impl<'a> UserContext<'a> {
         // their pages by posting those fields. Other pages are fetched by path.
         let request = if form == PROPOSE_FORM_PATH {
             form_request("/ui/propose/shown", &self.with_token(fields))
-        } else if let Some(page) = form.strip_suffix("/describe").or(form.strip_suffix("/propose-job")) {
+        } else if let Some(page) = ["/describe", "/propose-job", "/provide-table"]
+            .iter()
+            .find_map(|step| form.strip_suffix(step))
+        {
             form_request(&format!("{page}/look"), &self.with_token(fields))
         } else {
             let mut request = Request::new(Body::empty());

@@ -57,7 +57,7 @@ pub(crate) fn routes() -> Routes {
             import::preview,
         )
         .form(
-            "/ui/contracts/{id}/import/{file}/describe",
+            "/ui/contracts/{id}/import/{file}/provide-table",
             FormPermission::Keys,
             import::sign,
         )

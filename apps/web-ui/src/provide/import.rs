@@ -125,7 +125,7 @@ impl ApprovalPage for ImportPage<'_> {
             self.host.intent_suffix()
         );
         let action =
-            |found: &Findings| FormAction::new(format!("{}/describe", self.here), &wants).with_digest(&found.seen);
+            |found: &Findings| FormAction::new(format!("{}/provide-table", self.here), &wants).with_digest(&found.seen);
         self.findings.map(action).into_iter().collect()
     }
 }

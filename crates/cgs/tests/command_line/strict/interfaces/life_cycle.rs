@@ -124,7 +124,7 @@ impl Step {
             Self::Import(_, choice) => {
                 return sign(
                     &upload("/ui/contracts/lab/data", "claims.csv").location,
-                    "describe",
+                    "provide-table",
                     ("columns", choice),
                 );
             }
@@ -322,7 +322,10 @@ fn d136_refresh_keeps_types_and_sharing_but_never_undoes_a_removal() {
         .location;
     site.owner.run_json("data remove lab claims");
     let preview = browser.get(&here);
-    let signed = browser.post(&format!("{here}/describe"), &[token, ("seen", preview.field("seen"))]);
+    let signed = browser.post(
+        &format!("{here}/provide-table"),
+        &[token, ("seen", preview.field("seen"))],
+    );
     assert!(signed.text.contains("has not been provided"), "{signed:#?}");
     assert!(site.read_table("lab", "claims").is_none() && site.objects("").is_empty());
 }
