@@ -22,7 +22,8 @@ pub(crate) struct RemoveArgs {
 
 pub(super) async fn run(args: &RemoveArgs, context: &Context) -> Result {
     let RemoveArgs { contract, name } = args;
-    let (profiles, profile) = (context.profiles()?, context.profile()?);
+    let profiles = context.profiles()?;
+    let profile = context.profile()?;
     let stored = profiles.load(&profile).ok();
     let me = stored.and_then(|stored| NameCache::read(profiles, &profile, &stored).me);
     let own_name = me.as_ref().map_or(&profile, |me| &me.name);

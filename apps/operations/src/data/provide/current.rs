@@ -147,8 +147,8 @@ impl CurrentData {
                 let subject = if previous.is_some() { &self.name } else { &self.contract };
                 return Err(argument!(
                     "these options apply to tables for {}, but {subject} is for {}",
-                    noun(wanted),
-                    noun(settled)
+                    wanted.name(),
+                    settled.name()
                 ));
             }
             (Wish::TableFor(wanted), _) => Some(wanted),
@@ -249,12 +249,5 @@ fn or_default<T: Default>(listed: client::Result<T>) -> client::Result<T> {
     match listed {
         Err(ClientError::Refused { status: 403..=405, .. }) => Ok(T::default()),
         listed => listed,
-    }
-}
-
-fn noun(purpose: Purpose) -> &'static str {
-    match purpose {
-        Purpose::Jobs => "jobs",
-        Purpose::Queries => "queries",
     }
 }
