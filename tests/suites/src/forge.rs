@@ -59,15 +59,7 @@ fn write_u64(bytes: &mut Vec<u8>, number: usize) {
 /// If a file system operation fails, or a chunk is malformed.
 pub fn write_with_same_chunks(original: &Path, copy: &Path, entries: &[Vec<u8>]) -> Result<()> {
     std::fs::create_dir_all(copy)?;
-    let mut names = Vec::new();
-    for file in std::fs::read_dir(original)? {
-        let name = file?.file_name().to_string_lossy().into_owned();
-        let start = name
-            .strip_prefix("ledger_")
-            .and_then(|range| range.split(['-', '.']).next()?.parse::<usize>().ok());
-        names.extend(start.map(|start| (start, name)));
-    }
-    names.sort();
+    let names = chunk_names(original)?;
     for (at, (start, name)) in names.iter().enumerate() {
         let end = names.get(at + 1).map_or(entries.len(), |(next, _)| next - 1);
         let is_complete = std::fs::read(original.join(name))?[..8] != [0; 8];
@@ -77,6 +69,36 @@ pub fn write_with_same_chunks(original: &Path, copy: &Path, entries: &[Vec<u8>])
         std::fs::write(copy.join(name), encode_chunk(own, is_complete)?)?;
     }
     Ok(())
+}
+
+/// Makes the last chunk of a ledger an open one. A node closes a chunk at moments that a test cannot predict.
+///
+/// # Errors
+/// If a file system operation fails, or the last chunk is malformed.
+pub fn reopen_last_chunk(ledger: &Path) -> Result<()> {
+    let (start, name) = chunk_names(ledger)?.pop().ok_or("the ledger has no chunk")?;
+    let mut bytes = std::fs::read(ledger.join(&name))?;
+    let table = usize::try_from(u64::from_le_bytes(bytes[..8].try_into()?))?;
+    if table != 0 {
+        bytes.truncate(table);
+        bytes[..8].fill(0);
+    }
+    std::fs::remove_file(ledger.join(name))?;
+    Ok(std::fs::write(ledger.join(format!("ledger_{start}")), bytes)?)
+}
+
+/// Returns the first sequence number and the file name of each chunk, in order.
+fn chunk_names(ledger: &Path) -> Result<Vec<(usize, String)>> {
+    let mut names = Vec::new();
+    for file in std::fs::read_dir(ledger)? {
+        let name = file?.file_name().to_string_lossy().into_owned();
+        let start = name
+            .strip_prefix("ledger_")
+            .and_then(|range| range.split(['-', '.']).next()?.parse::<usize>().ok());
+        names.extend(start.map(|start| (start, name)));
+    }
+    names.sort();
+    Ok(names)
 }
 
 fn encode_chunk(entries: &[Vec<u8>], is_complete: bool) -> Result<Vec<u8>> {

@@ -122,6 +122,8 @@ fn recovery_discards_writes_that_were_added_to_the_last_signature() -> Result<()
         let mut forged: Vec<Vec<u8>> = entries.into_iter().map(|entry| entry.bytes).collect();
         forged.push(forge::entry_with(&last, &tables, None));
         forge::write_with_same_chunks(&original, &node.ledger(), &forged)?;
+        // Damage in a closed chunk is refused instead of discarded.
+        forge::reopen_last_chunk(&node.ledger())?;
         node.start().await?;
         node.wait_for_log("discarded the unsigned end")?;
         let api = node.api(Some(strict.service.consortium.first()))?;
