@@ -29,7 +29,8 @@ export function checkConsent(entry, state, report) {
       // A clean room that announces a result has a release record, too.
       const isAdmitted = table === RESULT_STEPS || policyOf(record, textOf(contract), state).length > 0;
       const subject = table === RESULT_STEPS ? withJob(contract, record, state) : record;
-      const refusal = needsConsent(record) ? faultOf(contract, subject, state) : undefined;
+      const check = table === RESULT_STEPS && opensApproved(record) ? faultOfOpening : faultOf;
+      const refusal = needsConsent(record) ? check(contract, subject, state) : undefined;
       const fault = refusal ?? (isAdmitted ? undefined : "one to a clean room that no policy admitted");
       if (fault !== undefined) {
         report.difference(entry, undefined, `${what} of contract ${textOf(contract)}`, "one that its parties allowed", fault);
@@ -55,13 +56,36 @@ function needsConsent({ kind, item }) {
   return kind !== "document-consent" && (kind !== "consent" || item === "execution");
 }
 
-function faultOf(contract, { analysis, item, kind, time }, state) {
+const opensApproved = ({ step, state }) => step === "opened" && state === "Approved";
+
+// An approved result outlives its contract's replacement if every later contract keeps its parties. Their consent is then the one
+// that they give to the latest contract.
+function faultOfOpening(contract, step, state) {
+  const partiesOf = (id) => recordOf(CONTRACT_TERMS, id, state).terms?.parties ?? undefined;
+  const successorOf = (id) => recordOf(CONTRACT_TERMS, id, state).replacedBy;
+  const visited = new Set([contract]);
+  let latest = contract;
+  while (successorOf(latest) !== undefined && !visited.has(binaryOf(successorOf(latest)))) {
+    latest = binaryOf(successorOf(latest));
+    visited.add(latest);
+    const parties = partiesOf(latest);
+    if (parties !== undefined && !partiesOf(contract)?.every((party) => parties.includes(party))) {
+      return `one after the contract had ended: ${textOf(latest)} lacks one of its parties`;
+    }
+  }
+  if (latest === contract) {
+    return faultOf(contract, step, state);
+  }
+  return faultOf(contract, step, state, { isRetained: true }) ?? faultOf(latest, { time: step.time }, state);
+}
+
+function faultOf(contract, { analysis, item, kind, time }, state, { isRetained = false } = {}) {
   if (state.get(ACCEPTED_CONTRACTS, contract) === undefined) {
     return "one of a contract that was not accepted";
   }
   const { terms, replacedBy, formerParties } = recordOf(CONTRACT_TERMS, contract, state);
   const { parties, validUntil } = terms ?? {};
-  const end = replacedBy ?? (time < validUntil ? undefined : validUntil) ?? undefined;
+  const end = (isRetained ? undefined : replacedBy) ?? (time < validUntil ? undefined : validUntil) ?? undefined;
   if (end !== undefined) {
     return `one after the contract had ended: ${end}`;
   }
@@ -79,7 +103,7 @@ function faultOf(contract, { analysis, item, kind, time }, state) {
   if (awaited !== undefined) {
     return `one before member ${awaited} had signed the state of the service`;
   }
-  const [against] = whoWithdrew(textOf(contract), state);
+  const [against] = isRetained ? [] : whoWithdrew(textOf(contract), state);
   if (against !== undefined) {
     return `one after member ${against} had withdrawn its consent`;
   }

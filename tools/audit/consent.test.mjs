@@ -53,6 +53,16 @@ function faultOf(changes, [table, contract, record] = [RELEASES, "new", SECRET])
 const statuses = (...rows) => ({ serialized: JSON.stringify(rows) });
 const withdrawn = (contract, ...rows) => [EXECUTION_STATUS, contract, statuses(...rows)];
 
+test("an approved result can be opened after a replacement that keeps its parties and their consent", () => {
+  const opened = (state) => [RESULT_STEPS, "old", { resultId: "r", step: "opened", state, time: SECRET.time }];
+  const replacement = (parties) => [CONTRACT_TERMS, "new", { terms: { parties, replaces: "old" } }];
+  assert.equal(faultOf([], opened("Approved")), "");
+  assert.match(faultOf([], opened("Pending")), /had ended: new/);
+  assert.match(faultOf([replacement(["ada"])], opened("Approved")), /lacks one of its parties/);
+  assert.match(faultOf([withdrawn("new", ["birch", "disabled"])], opened("Approved")), /birch had withdrawn/);
+  assert.equal(faultOf([withdrawn("old", ["ada", "disabled"]), withdrawn("new", ["ada", "enabled"])], opened("Approved")), "");
+});
+
 test("contracts release while they are in force", () => {
   assert.equal(faultOf([]), "");
   assert.match(faultOf([], [RELEASES, "other", SECRET]), /not accepted/);

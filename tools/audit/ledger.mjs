@@ -23,7 +23,7 @@ const FILE = /^ledger_(\d+)(?:-(\d+))?(\.committed)?(\.recovery)?$/;
 export class NotReadable extends Error {}
 
 // All entries of a ledger directory in order, those of the chunk that is being written included. The directory may also be a
-// copy made by `cgs ledger backup`, which has the ledger in a folder of its own.
+// copy made by `cgs service backup`, which has the ledger in a folder of its own.
 export function* readLedger(from) {
   const copied = join(from, "ledger");
   const directory = existsSync(copied) ? copied : from;
@@ -57,7 +57,7 @@ function missing(name, found, expected) {
   if (expected > 1) {
     return `${name}: found transaction ${found} where ${expected} must be: a file is missing`;
   }
-  const remedy = "A member gets a complete copy with `cgs ledger backup DIR`";
+  const remedy = "A member gets a complete copy with `cgs service backup DIR`";
   return `this ledger begins with transaction ${found}, as that of a node which joined later, and all of it is needed. ${remedy}`;
 }
 

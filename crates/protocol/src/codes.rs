@@ -82,6 +82,7 @@ pub const KEY_BEING_REPLACED: &str = "KeyBeingReplaced";
 pub const KEY_CHANGE_MISMATCH: &str = "KeyChangeMismatch";
 pub const LEASE_EXPIRED: &str = "LeaseExpired";
 pub const LEASE_LOST: &str = "LeaseLost";
+pub const LEDGER_INDEXING: &str = "LedgerIndexing";
 pub const LIMIT_REACHED: &str = "LimitReached";
 pub const MEMBER_NOT_FOUND: &str = "MemberNotFound";
 pub const NODE_ALREADY_RECOVERING: &str = "NodeAlreadyRecovering";

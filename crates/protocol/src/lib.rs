@@ -23,6 +23,7 @@ mod principals;
 mod questions;
 mod record;
 mod rehearsal;
+pub mod results;
 mod secret_id;
 pub mod stale_keys;
 pub mod table_documents;

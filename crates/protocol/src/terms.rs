@@ -469,6 +469,17 @@ impl Terms {
             .map(|parties| parties.iter().any(|party| party == member))
     }
 
+    /// Returns whether every party of the `replaced` terms is a party of these terms. Only then do the approved results
+    /// of the replaced contract stay available.
+    #[must_use]
+    pub fn keeps_parties_of(&self, replaced: &Self) -> bool {
+        match (&self.parties, &replaced.parties) {
+            (None, _) => true,
+            (Some(_), None) => false,
+            (Some(parties), Some(earlier)) => earlier.iter().all(|party| parties.contains(party)),
+        }
+    }
+
     #[must_use]
     pub fn budget(&self, name: &str) -> Option<&Budget> {
         self.budgets.iter().find(|budget| budget.name == name)

@@ -97,6 +97,12 @@ pub trait LedgerHistory {
     /// If the transactions cannot be read.
     fn transactions(&self, seqnos: &[u64]) -> Result<Vec<Transaction>, HistoryError>;
 
+    /// Reads a transaction's writes to private tables.
+    ///
+    /// # Errors
+    /// If the transaction cannot be read.
+    fn private_writes(&self, seqno: u64) -> Result<WriteSet, HistoryError>;
+
     /// Returns the matching transactions, newest first, and the sequence number of the next match. Returns at least one
     /// transaction if any match, but may return fewer than `at_most` if they are large.
     ///

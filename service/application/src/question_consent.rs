@@ -26,7 +26,7 @@ use crate::{
     runtime_options::require_document_consent,
     secrets,
     table_documents::table_key_name,
-    trusted_host,
+    terms, trusted_host,
 };
 
 /// Blocks starting or answering a question, and releasing its answer, while consent to its analysis or to one of its
@@ -41,11 +41,16 @@ pub(crate) fn require_data_consent(tx: &mut Tx, contract: &str, id: &str) -> Res
         return Ok(());
     };
     let approved = ApprovedAnalysis::read(tx, contract, &question.analysis)?;
-    if let Some(job) = approved.analysis.job() {
-        return jobs::inputs::require_consent(tx, contract, job);
-    }
-    for table in tables_of(tx, contract, &question, &approved)? {
-        require_table_consent(tx, contract, &table)?;
+    // After a replacement, an owner pauses or removes its data under the later contract.
+    let successors = terms::successors(tx, contract)?;
+    for contract in std::iter::once(contract).chain(successors.iter().map(String::as_str)) {
+        if let Some(job) = approved.analysis.job() {
+            jobs::inputs::require_consent(tx, contract, job)?;
+            continue;
+        }
+        for table in tables_of(tx, contract, &question, &approved)? {
+            require_table_consent(tx, contract, &table)?;
+        }
     }
     Ok(())
 }

@@ -189,10 +189,6 @@ impl RecordedStep {
         }
     }
 
-    pub(crate) fn contract(&self) -> &str {
-        &self.contract
-    }
-
     /// Stores the step record and returns its SHA-256.
     pub(crate) fn write(&self, tx: &mut Tx) -> Digest {
         tx.put(RESULT_STEPS, self.contract.clone(), self.text.clone());

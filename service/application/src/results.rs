@@ -23,8 +23,10 @@ pub mod audit;
 mod content;
 mod list;
 mod proof;
+mod retention;
 mod review;
 mod runner;
+mod store;
 
 use std::collections::BTreeMap;
 
@@ -48,13 +50,14 @@ use access::require_result_terms;
 use announcement::PrivateRecord;
 pub use announcement::announce;
 pub(crate) use announcement::{check_id, check_pending};
-pub use content::{ResultContent, delete_lost_answers, get_content, has_lost_answers};
+pub use content::{ResultContent, get_content};
 pub(crate) use content::{announce_answer, check_answerable, is_announced, is_answer};
 pub(crate) use list::awaiting;
 pub use list::{Results, list_results};
 pub use proof::{RunRecords, get_proof};
 pub use review::{ResultApproval, ResultKeyRequest, ResultRejection, SealedShare, approve, open, reject, review};
 pub(crate) use runner::{RunDigests, assurance_of};
+pub use store::{has_content_in_memory, move_content_to_ledger};
 
 impl ResultRecord {
     /// Adds a reviewer's decision and updates the result's state. A single rejection is final.

@@ -239,14 +239,21 @@ pub(crate) fn lineage(tx: &mut Tx, contract: &str) -> Result<Vec<String>> {
 /// # Errors
 /// 500 if a record is invalid.
 pub(crate) fn latest(tx: &mut Tx, contract: &str) -> Result<String> {
-    let mut latest = contract.to_owned();
-    for _ in 0..MAX_RENEWALS {
-        let Some(successor) = EffectiveTerms::read(tx, &latest)?.replaced_by else {
-            break;
-        };
-        latest = successor;
+    Ok(successors(tx, contract)?.pop().unwrap_or_else(|| contract.to_owned()))
+}
+
+/// Returns the IDs of the contracts that have replaced a contract, oldest first.
+///
+/// # Errors
+/// 500 if a record is invalid.
+pub(crate) fn successors(tx: &mut Tx, contract: &str) -> Result<Vec<String>> {
+    let mut successors = Vec::new();
+    let mut next = EffectiveTerms::read(tx, contract)?.replaced_by;
+    while let Some(successor) = next.filter(|_| successors.len() < MAX_RENEWALS) {
+        next = EffectiveTerms::read(tx, &successor)?.replaced_by;
+        successors.push(successor);
     }
-    Ok(latest)
+    Ok(successors)
 }
 
 /// Returns the parties listed in the terms, or all Active voting members if the terms list none.

@@ -39,7 +39,7 @@ use crate::{
 /// At level 6, a job can run on Spark, in a group of runners that share their key releases. A job's input can
 /// have the field `unpack`.
 ///
-/// At level 7, a job can have the field `errors`.
+/// At level 7, a job can have the field `errors`, and the [content of results](protocol::results) leaves the state.
 pub const FORMAT_LEVEL: u64 = protocol::jobs::ERRORS_LEVEL;
 
 /// Returns the format level in use. An unreadable level counts as newer than any version supports, so the node stops

@@ -236,6 +236,13 @@ impl HistoryReader {
         Ok(self.read(seqno, &mut LastChunk::default())?.into())
     }
 
+    /// Returns a committed transaction's writes to private maps.
+    pub(crate) fn private_writes(&self, seqno: u64) -> Result<WriteSet, QueryError> {
+        let bytes = self.read(seqno, &mut LastChunk::default())?;
+        let secrets = self.shared.secrets().up_to(seqno);
+        Ok(entry::decode(&bytes)?.private_writes(&secrets)?)
+    }
+
     /// Returns the seqno and ledger entry of the signature transaction that covers `id`, which may be `id` itself.
     fn covering_signature(&self, id: TxId, chunk: &mut LastChunk) -> Result<(u64, Bytes), QueryError> {
         let signed = self

@@ -465,6 +465,15 @@ impl Replica {
         self.inner.history.transactions(seqnos)
     }
 
+    /// Returns a committed transaction's writes to private maps. Blocks on file I/O, so do not call this on an async
+    /// runtime thread.
+    ///
+    /// # Errors
+    /// See [`QueryError`].
+    pub fn private_writes(&self, seqno: u64) -> Result<kv::WriteSet, QueryError> {
+        self.inner.history.private_writes(seqno)
+    }
+
     /// Returns the timestamp of the signature that covers a committed transaction, in Unix seconds by the clock of the
     /// leader at the time. Returns `None` if the time is unknown or the transaction is not indexed yet.
     #[must_use]

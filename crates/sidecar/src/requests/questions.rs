@@ -3,7 +3,7 @@
 //! All these requests are idempotent: a question is charged once and has only one answer.
 
 use base64::prelude::*;
-use client::{Answer, Question};
+use client::{Answer, ClientError, Question};
 use http::Method;
 use serde::Deserialize;
 use serde_json::{Map, Value};
@@ -19,6 +19,8 @@ use crate::{
 /// The permitted answer sizes, in bytes. An answer is padded with spaces to the next size, so that its length reveals
 /// little.
 const ANSWER_BYTES: [usize; 6] = [1 << 10, 4 << 10, 16 << 10, 64 << 10, 256 << 10, 512 << 10];
+/// The field with which a job runner has already brought its answer to a length that depends only on the job.
+const RUNNER_PADDING: &str = "space";
 
 /// The fields that identify a runner and its attempt, which the service validates. Empty without a lease.
 #[derive(Debug, Default)]
@@ -28,6 +30,10 @@ impl LeaseHolder {
     pub(crate) fn from_body(body: &Value) -> Self {
         let field = |name: &str| Some((name.to_owned(), body.get(name)?.clone()));
         Self(["runner", "attempt"].into_iter().map_while(field).collect())
+    }
+
+    fn has_lease(&self) -> bool {
+        !self.0.is_empty()
     }
 
     /// Returns the data to sign for a request with this further field.
@@ -139,11 +145,20 @@ impl CleanRoom {
     }
 
     pub(crate) async fn answer_attempt(&self, id: &str, holder: &LeaseHolder, answer: &Value) -> Result<Committed<()>> {
-        let content = BASE64_STANDARD.encode(pad_answer(answer)?);
-        let answer = self
-            .change_question(id, "answer", &holder.data(Some(("content", &content))))
-            .await?;
-        Ok(without_value(&answer))
+        let padded = pad_answer(answer)?;
+        if holder.has_lease() && answer.get(RUNNER_PADDING).is_some() {
+            match self.send_answer(id, holder, padded.trim_ascii_end()).await {
+                // Below format level 7, the service requires one of the permitted sizes.
+                Err(SidecarError::Service(ClientError::Refused { status: 400, .. })) => {}
+                sent => return sent,
+            }
+        }
+        self.send_answer(id, holder, &padded).await
+    }
+
+    async fn send_answer(&self, id: &str, holder: &LeaseHolder, content: &[u8]) -> Result<Committed<()>> {
+        let data = holder.data(Some(("content", &BASE64_STANDARD.encode(content))));
+        Ok(without_value(&self.change_question(id, "answer", &data).await?))
     }
 
     /// Takes the lease on a run, and returns the service's description of the new attempt.

@@ -327,11 +327,11 @@ fn digest_of(parts: [&str; 4]) -> String {
     hex::encode(sha256(&parts.concat()))
 }
 
-/// Releases a result's encryption key to a member or user. Checks consent to execute the contract, writes `step` to the
+/// Releases a result's encryption key to a member or user. The caller must have checked consent. Writes `step` to the
 /// ledger, and defers `make`, which produces the key, until after the commit.
 ///
 /// # Errors
-/// 403 `ContractNotAccepted` or `ContractDisabled`; 400 `InvalidInput` if the caller's key cannot be used for wrapping.
+/// 400 `InvalidInput` if the caller's key cannot be used for wrapping.
 pub(crate) fn release_result(
     tx: &mut Tx,
     context: &AttestedContext,
@@ -339,7 +339,6 @@ pub(crate) fn release_result(
     recipient_key: String,
     make: impl FnOnce() -> Result<Zeroizing<Vec<u8>>> + Send + 'static,
 ) -> AttestedResult {
-    require_consent(tx, step.contract(), context.now())?;
     let wrong = |why| invalid(format!("publicKey cannot be used to wrap the response: {why}."));
     wrap::check_encryption_key(&recipient_key).map_err(wrong)?;
     let content_key = context.random("key of a wrapped answer");

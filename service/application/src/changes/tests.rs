@@ -113,6 +113,10 @@ fn unindexed_changes_omit_time_and_author() {
             Err(HistoryError::NotIndexed { done: 1, total: 9 })
         }
 
+        fn private_writes(&self, _seqno: u64) -> Result<kv::WriteSet, HistoryError> {
+            Err(HistoryError::NotIndexed { done: 1, total: 9 })
+        }
+
         fn search(
             &self,
             _search: &crate::history::Search<'_>,

@@ -77,6 +77,10 @@ impl LedgerHistory for MockLedger {
             .collect())
     }
 
+    fn private_writes(&self, seqno: u64) -> Result<kv::WriteSet, HistoryError> {
+        Ok(self.transactions(&[seqno])?.remove(0).writes)
+    }
+
     fn search(&self, search: &Search<'_>) -> Result<(Vec<Transaction>, Option<u64>), HistoryError> {
         let is_selected = |table: &str, key: &Bytes| match (search.keys)(table) {
             Keys::None => false,

@@ -5,7 +5,7 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 use crypto::{Digest, Zeroizing, sha256};
 use handler::{ApiError, Caller, Output, Request, Result};
 use kv::Tx;
-use protocol::codes;
+use protocol::{codes, results::LEDGER_LEVEL};
 use serde::{Deserialize, de::IgnoredAny};
 use serde_json::Value;
 
@@ -13,6 +13,7 @@ use super::{check_job_terms, leases, question_closed_error, require_open_to, sea
 use crate::{
     attested::{AttestedContext, AttestedResult, bodies::WithSignedData},
     charges::verify_signed_request,
+    format_level::has_level,
     option_status::require_consent,
     question_consent::require_data_consent,
     question_record::{QuestionRecord, QuestionState, QuestionStatus, lease::LeaseClock},
@@ -26,7 +27,8 @@ const PADDED_SIZES: [usize; 6] = [1 << 10, 4 << 10, 16 << 10, 64 << 10, 256 << 1
 
 /// `POST /app/contracts/{contractId}/questions/{questionId}/answer`: answers a question that has been started. The
 /// clean room signs `{content}`, a base64-encoded JSON document padded with spaces to one of the allowed sizes. Only
-/// the first answer is accepted. The answer to a job must be an object with the string field `manifest`.
+/// the first answer is accepted. The answer to a job must be an object with the string field `manifest`. From
+/// format level 7, it can have any length up to the largest size.
 ///
 /// # Errors
 /// Any error from [`super::begin`]; 400 `InvalidInput` for invalid content; 409 `QuestionNotBegun`.
@@ -37,9 +39,11 @@ pub fn answer(
     context: &mut AttestedContext,
 ) -> AttestedResult<QuestionStatus> {
     let (request, data) = verify_signed_request(tx, caller, &input, context)?;
-    let content = parse_content(&data)?;
     let contract = request.contract();
     let id = input.param("questionId");
+    // The length of a job's answer depends only on the job, because the runner pads the output to the job's limit.
+    let is_job = QuestionRecord::find(tx, contract, id)?.is_some_and(|question| question.is_job);
+    let content = parse_content(&data, is_job && has_level(tx, LEDGER_LEVEL))?;
     let lineage = require_consent(tx, contract, context.now())?;
     let now = context.instant(terms::time(tx, contract, context.now())?);
     let question = QuestionRecord::require(tx, contract, id)?;
@@ -104,13 +108,14 @@ fn manifest_digest(content: &[u8]) -> Result<Digest> {
 ///
 /// # Errors
 /// 400 `InvalidInput`. Error messages never quote the content.
-fn parse_content(data: &Value) -> Result<Zeroizing<Vec<u8>>> {
+fn parse_content(data: &Value, is_padded_by_runner: bool) -> Result<Zeroizing<Vec<u8>>> {
     let content = data.get("content").ok_or_else(|| invalid("content is missing."))?;
     let content = STANDARD.decode(records::text(content, "content")?);
     let content = content
         .map(Zeroizing::new)
         .map_err(|_| invalid("content is not valid base64."))?;
-    if !PADDED_SIZES.contains(&content.len()) {
+    let is_allowed = |size: &usize| content.len() == *size || (is_padded_by_runner && content.len() < *size);
+    if !PADDED_SIZES.iter().any(is_allowed) {
         return Err(invalid(format!(
             "content is {} bytes long. Pad it with spaces to 1024, 4096, 16384, 65536, 262144 or 524288 bytes.",
             content.len()

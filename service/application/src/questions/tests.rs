@@ -5,6 +5,7 @@ mod consent;
 mod endings;
 mod growth;
 mod jobs;
+mod retention;
 mod units;
 
 use std::collections::BTreeSet;
@@ -22,6 +23,7 @@ use super::*;
 use crate::{
     AttestedOutput,
     drafts::USER_DOCUMENT,
+    history::{HistoryError, tests::MockLedger},
     records::{CHARGES, LEASES, QUESTIONS, RESULTS},
     results::{announce, get_content},
     signed_question::MESSAGE_TYPE,
@@ -38,6 +40,7 @@ struct World {
     tx: Tx,
     /// The transaction that [`Self::call`] last committed.
     last: Tx,
+    ledger: MockLedger,
     now: u64,
     ada: TestMember,
     birch: TestMember,
@@ -91,6 +94,7 @@ impl World {
         tx.put(USER_DOCUMENT.accepted, "counts", record.to_string());
         let mut world = Self {
             last: tx.clone(),
+            ledger: MockLedger(Vec::new()),
             tx,
             now: NOW,
             ada,
@@ -138,7 +142,7 @@ impl World {
         assert_eq!(self.audit_tampered(id, |_| ()), None, "as an auditor sees it");
         assert_eq!(self.audit_lease(id, |_| ()), None);
         self.last = self.tx.clone();
-        self.tx = commit(self.tx.clone());
+        self.tx = self.ledger.commit(self.tx.clone());
         Ok(output)
     }
 
@@ -239,7 +243,10 @@ impl World {
             params,
             ..input("", "", "", b"")
         };
-        let output = get_content(&mut self.tx, &member(caller), &asked)?;
+        let output = get_content(&mut self.tx, &member(caller), &asked, &self.ledger).map_err(|why| match why {
+            HistoryError::Refused(why) => why,
+            other => panic!("{other:?}"),
+        })?;
         Ok(STANDARD.decode(body(&output)["content"].as_str().unwrap()).unwrap())
     }
 }

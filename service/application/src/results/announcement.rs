@@ -15,6 +15,7 @@ use serde_json::{Map, Value, json};
 use super::{
     access::{require_result_terms, reviewer_missing},
     runner::RunDigests,
+    store,
 };
 use crate::{
     attested::{
@@ -112,11 +113,6 @@ fn take_inline_text(data: &mut Value) -> Result<Option<String>> {
     Ok(Some(text))
 }
 
-/// Returns the name of the private table that maps a result ID to its encrypted content.
-pub(super) fn contents_table(contract: &str) -> String {
-    format!("result-contents-{contract}")
-}
-
 pub(super) struct NewResult {
     /// The key for encrypting the result's file.
     pub(super) key: Zeroizing<[u8; 32]>,
@@ -166,7 +162,7 @@ impl NewResult {
         let mut encrypted = Vec::new();
         streaming_aead::encrypt_once(&self.key, &salt, content, &mut encrypted)
             .map_err(|why| ApiError::internal(format!("failed to encrypt the result: {why}")))?;
-        tx.put(&contents_table(contract), id.to_owned(), encrypted);
+        store::put(tx, contract, id, encrypted.into());
         Ok(())
     }
 }

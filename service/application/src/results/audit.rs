@@ -7,7 +7,7 @@ use kv::Tx;
 use protocol::ResultTerms;
 use serde_json::Value;
 
-use super::review::DecisionSubject;
+use super::{retention::require_consent_to_open, review::DecisionSubject};
 use crate::{
     authorisation::Principal,
     option_status::{self, EXECUTION},
@@ -29,16 +29,23 @@ pub fn inconsistency(tx: &mut Tx, contract: &str, step: &Value, written: Option<
             "the record has no timestamp, or is dated before the latest signed request".into(),
         ));
     }
-    if !option_status::has_consent(tx, contract, EXECUTION, clock)? {
+    let text = |name: &str| step.text(name).unwrap_or_default();
+    let id = text("resultId");
+    let before = ResultRecord::find(tx, contract, id)?;
+    let has_consent = match before.as_ref().filter(|_| text("step") == Action::Opened.name()) {
+        Some(result) => match require_consent_to_open(tx, contract, result, clock) {
+            Err(why) if why.status == 500 => return Err(why),
+            checked => checked.is_ok(),
+        },
+        None => option_status::has_consent(tx, contract, EXECUTION, clock)?,
+    };
+    if !has_consent {
         return Ok(Some("execution of the contract did not have consent".into()));
     }
     let Some(agreed) = terms::read_terms(tx, contract)?.results else {
         return Ok(Some("the contract's terms do not cover results".into()));
     };
-    let text = |name: &str| step.text(name).unwrap_or_default();
-    let id = text("resultId");
     let by = step.get("by").and_then(|by| Principal::from_record(by, "id", "idType"));
-    let before = ResultRecord::find(tx, contract, id)?;
     let after = match written
         .map(|written| ResultRecord::parse("results", written))
         .transpose()

@@ -4,7 +4,7 @@
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use crypto::sha256;
 use handler::{ApiError, Caller, Input, Output, Result};
-use kv::{State, Tx};
+use kv::Tx;
 use protocol::codes;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -12,24 +12,23 @@ use serde_json::{Value, json};
 
 use super::{
     access::{check_reader, not_approved, require_result_terms, reviewer_missing},
-    announcement::{Description, NewResult, PrivateRecord, contents_table},
+    announcement::{Description, NewResult, PrivateRecord},
     runner::RunDigests,
+    store,
 };
 use crate::{
     attested::{AdmittedRequest, AttestedContext},
     authorisation::authorise,
+    history::{HistoryError, LedgerHistory},
     question_consent::require_data_consent,
     records::{self, JsonFields, MEMBERS_CERTS},
     result_record::{ResultRecord, ResultState},
-    terms::{CONTRACT_TERMS, EffectiveTerms},
+    terms::EffectiveTerms,
 };
 
 /// The fixed summaries of answers. The details are already public in the question.
 const SUMMARY: &str = "The answer to a question";
 const JOB_SUMMARY: &str = "The output of a job";
-
-/// Maximum number of answers that one transaction deletes.
-const MAX_DELETIONS: usize = 1000;
 
 /// Checks that the contract's terms allow an answer to reach its recipients, before anything is charged for the
 /// question.
@@ -93,45 +92,6 @@ pub(crate) fn is_answer(tx: &mut Tx, contract: &str, id: &str, content: &[u8]) -
     Ok(description.text("digest") == Some(&hex::encode(sha256(content))))
 }
 
-/// Removes the content of a rejected result, whose key has been deleted.
-pub(super) fn remove(tx: &mut Tx, contract: &str, id: &str) {
-    let table = contents_table(contract);
-    if tx.has(&table, id.as_bytes()) {
-        tx.remove(&table, id.to_owned());
-    }
-}
-
-/// Returns whether [`delete_lost_answers`] would delete anything.
-#[must_use]
-pub fn has_lost_answers(state: State) -> bool {
-    table_of_lost_answers(&mut Tx::new(state)).is_some()
-}
-
-/// Deletes some answers of a replaced contract. A replacement is final, so nobody can ever open them again.
-///
-/// # Errors
-/// Never fails. The return type is that of a handler.
-pub fn delete_lost_answers(tx: &mut Tx) -> Result<Output> {
-    if let Some(table) = table_of_lost_answers(tx) {
-        for id in tx.keys_after(&table, None, MAX_DELETIONS) {
-            tx.remove(&table, id);
-        }
-    }
-    Ok(Output::no_content())
-}
-
-fn table_of_lost_answers(tx: &mut Tx) -> Option<String> {
-    tx.entries(CONTRACT_TERMS).into_iter().find_map(|(contract, _)| {
-        let contract = records::lossy(&contract);
-        let table = contents_table(&contract);
-        (!tx.base().is_empty(&table) && is_replaced(tx, &contract)).then_some(table)
-    })
-}
-
-fn is_replaced(tx: &mut Tx, contract: &str) -> bool {
-    EffectiveTerms::read(tx, contract).is_ok_and(|in_force| in_force.replaced_by.is_some())
-}
-
 /// A result's encrypted file.
 #[derive(Debug, Serialize, JsonSchema)]
 pub struct ResultContent {
@@ -147,7 +107,12 @@ pub struct ResultContent {
 /// Any error from [`authorise`]; 403 `ResultTermsMissing`, `NotResultRecipient`, `ResultNotApproved`,
 /// `UserDocumentRuntimeOptionDisabled` or `TableKeyDeleted`; 404 `ResultNotFound`, or `ResultContentNotFound` if the
 /// service does not store the file.
-pub fn get_content(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output<ResultContent>> {
+pub fn get_content(
+    tx: &mut Tx,
+    caller: &Caller,
+    input: &Input,
+    ledger: &dyn LedgerHistory,
+) -> Result<Output<ResultContent>, HistoryError> {
     authorise(tx, caller)?;
     let contract = input.param("contractId");
     let id = input.param("resultId");
@@ -156,25 +121,25 @@ pub fn get_content(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output
     check_reader(contract, &terms, &reader)?;
     let record = ResultRecord::require(tx, contract, id)?;
     if record.state != ResultState::Approved && !terms.is_reviewer(&reader) {
-        return Err(not_approved(contract, id, &record, &terms, &reader));
+        return Err(not_approved(contract, id, &record, &terms, &reader).into());
     }
-    let content = tx.get(&contents_table(contract), id.as_bytes()).ok_or_else(|| {
+    let is_replaced = EffectiveTerms::read(tx, contract)?.replaced_by.is_some();
+    if !store::has(tx, contract, id) || (is_replaced && record.state != ResultState::Approved) {
         let message = if record.state == ResultState::Rejected {
             format!("Result {id} was rejected, and its content has been deleted.")
-        } else if is_replaced(tx, contract) {
-            format!("Contract {contract} was replaced, so the service no longer stores its answers.")
+        } else if is_replaced {
+            format!("Contract {contract} was replaced, and the service has not kept the content of result {id}.")
         } else {
             format!(
                 "The service does not store the file for result {id} because it is not an answer to a query. The \
                  clean room stored the file elsewhere."
             )
         };
-        ApiError::not_found(codes::RESULT_CONTENT_NOT_FOUND, message)
-    })?;
+        return Err(ApiError::not_found(codes::RESULT_CONTENT_NOT_FOUND, message).into());
+    }
     require_data_consent(tx, contract, id)?;
-    Output::from_body(&ResultContent {
-        content: STANDARD.encode(content),
-    })
+    let content = STANDARD.encode(store::get(tx, ledger, contract, id)?);
+    Ok(Output::from_body(&ResultContent { content })?)
 }
 
 #[cfg(test)]

@@ -92,7 +92,7 @@ pub fn list_results(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Outpu
 }
 
 /// Returns inbox items for the results that a member or user must review or can open. Results under replaced contracts
-/// are omitted, because nothing is released under those contracts. With the query parameter `recent=true`, only each
+/// are omitted, because nobody can review them any more. With the query parameter `recent=true`, only each
 /// contract's most recently approved results are included.
 ///
 /// # Errors

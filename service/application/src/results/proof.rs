@@ -9,12 +9,12 @@ use serde::Serialize;
 use super::{
     access::{check_reader, not_approved, require_result_terms},
     announcement::PrivateRecord,
+    retention::require_consent_to_open,
 };
 use crate::{
     attested::{AttestedContext, AttestedResult},
     authorisation::authorise_write,
     drafts::USER_DOCUMENT,
-    option_status::require_consent,
     question_consent::require_data_consent,
     question_record::{self, QuestionRecord},
     records::{self, BallotRecord, DocumentRecord, UserProposalRecord},
@@ -77,7 +77,7 @@ pub fn get_proof(
         return Err(not_approved(contract, id, &result, &terms, &reader).into());
     }
     require_data_consent(tx, contract, id)?;
-    require_consent(tx, contract, context.now())?;
+    require_consent_to_open(tx, contract, &result, context.now())?;
     Ok(Output::from_body(&RunRecords::read(tx, contract, id, &result)?)?.into())
 }
 

@@ -12,7 +12,8 @@ use super::{
     ResultStatus,
     access::{check_reader, not_approved, require_result_terms},
     announcement::PrivateRecord,
-    content,
+    retention::require_consent_to_open,
+    store,
 };
 use crate::{
     attested::{AttestedContext, AttestedResult, release_result},
@@ -220,7 +221,7 @@ fn decide(
     match (verdict, &mut private.key) {
         (Verdict::Reject, key) => {
             *key = None;
-            content::remove(tx, review.contract, review.id);
+            store::remove(tx, review.contract, review.id);
         }
         (Verdict::Approve, Some(key)) => {
             let share = body.get("share").ok_or_else(|| invalid("share is missing."))?;
@@ -378,6 +379,7 @@ pub fn open(
         &record,
         terms::time(tx, contract, context.now())?,
     );
+    require_consent_to_open(tx, contract, &record, context.now())?;
     release_result(tx, context, &step, key, move || Ok(secret))
 }
 

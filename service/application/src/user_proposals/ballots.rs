@@ -108,7 +108,7 @@ pub fn submit_ballot(
 /// member under its former ID, but that key no longer speaks for it.
 fn check_job_approval(tx: &mut Tx, proposal: &Proposal, voter: &Principal, is_signed: bool) -> Result {
     if !is_signed {
-        let message = "The approval of a job must be signed. Approve the job with `cgs job approve`, or include the \
+        let message = "The approval of a job must be signed. Approve the job with `cgs review`, or include the \
              signed ballot in the request field.";
         return Err(ApiError::bad_request(codes::BALLOT_NOT_SIGNED, message));
     }
@@ -125,7 +125,7 @@ fn require_spark_warning(proposal: &Proposal, shown: Option<&Value>) -> Result {
         return Ok(());
     }
     let message = "This job runs on Spark, whose reads and traffic can reveal rows to the hosts, so it cannot be approved \
-         as an ordinary document. Use `cgs job approve`, and upgrade cgs if it cannot show the job.";
+         as an ordinary document. Use `cgs review`, and upgrade cgs if it cannot show the job.";
     Err(ApiError::bad_request(codes::SPARK_WARNING_NOT_SHOWN, message))
 }
 
@@ -138,7 +138,7 @@ fn require_no_private_output(proposal: &Proposal) -> Result {
         return Ok(());
     }
     let message = "This job has a private output, which your client cannot show or check. Upgrade cgs, and approve the \
-         job with `cgs job approve`.";
+         job with `cgs review`.";
     Err(ApiError::bad_request(codes::OUTPUT_KEY_NOT_CHECKED, message))
 }
 

@@ -324,6 +324,10 @@ impl Dispatcher {
                 let caller = authenticate(&committed.state)?;
                 Box::pin(node::query_ledger(&self.context, handler, &caller, input)).await
             }
+            routes::RouteHandler::Archived(handler) => {
+                let caller = authenticate(&committed.state)?;
+                Box::pin(node::read_archived(&self.context, handler, &caller, input)).await
+            }
         }
     }
 
@@ -475,10 +479,10 @@ fn route_table() -> RouteTable {
 /// such as token keys, and the `/gov` and `/node` routes stay available without a primary, because relying parties and
 /// operators need them during an outage.
 fn reads_application_state(actor: Actor, route: &ApiRoute) -> bool {
-    use routes::RouteHandler::{History, Ledger, Read};
+    use routes::RouteHandler::{Archived, History, Ledger, Read};
     let admits_anonymous = route.policies.is_empty() || route.policies.contains(&AuthnPolicy::NoAuth);
     let is_public = admits_anonymous && !route.is_closed_by_members_only();
-    actor == Actor::App && !is_public && matches!(route.handler, Read(_) | History(_) | Ledger(_))
+    actor == Actor::App && !is_public && matches!(route.handler, Read(_) | History(_) | Ledger(_) | Archived(_))
 }
 
 /// Returns whether members-only governance is enabled and the caller is neither a member nor a registered user. A valid

@@ -103,6 +103,10 @@ impl LedgerHistory for Ledger {
         Ok(found.into_iter().map(convert_transaction).collect())
     }
 
+    fn private_writes(&self, seqno: u64) -> Result<kv::WriteSet, HistoryError> {
+        self.0.private_writes(seqno).map_err(to_history_error)
+    }
+
     fn search(&self, search: &Search<'_>) -> Result<(Vec<Transaction>, Option<u64>), HistoryError> {
         let query = TransactionQuery {
             to: search.to,

@@ -31,7 +31,7 @@ use serde_json::{Map, Value};
 
 pub(crate) use self::{
     files::{DOWNLOAD_LIMIT, DownloadLimiter, FileEndpoint, serve_file},
-    ledger::{ReceiptFormat, history, query_ledger, receipt},
+    ledger::{ReceiptFormat, history, query_ledger, read_archived, receipt},
     network::{config, consensus, network, node, node_primary, node_self, nodes, removable_nodes},
     process::{jwt_refresh, memory, metrics, recoveries, self_signed_certificate, state, version},
 };

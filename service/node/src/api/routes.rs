@@ -129,6 +129,8 @@ pub enum RouteHandler {
     History(&'static HistoryEndpoint),
     /// Reads arbitrary committed transactions from the ledger.
     Ledger(LedgerHandler),
+    /// Reads a value that the committed state only locates in the ledger. Waits while the ledger is being indexed.
+    Archived(LedgerHandler),
     /// Serves ledger files, or redirects to them.
     File(FileEndpoint),
     /// Handles a request from a node that is joining the service.
@@ -142,7 +144,7 @@ impl RouteHandler {
         match self {
             Self::Write(_) | Self::Signed(..) | Self::Join(_) => Guarantee::Committed,
             Self::Attested(_) => Guarantee::ReleaseCommitted,
-            Self::Read(_) => Guarantee::LastState,
+            Self::Read(_) | Self::Archived(_) => Guarantee::LastState,
             Self::Node(_) | Self::Waiting(_) => Guarantee::NodeState,
             Self::File(_) => Guarantee::CompleteFiles,
             Self::Stream(_) => Guarantee::Stream,

@@ -258,7 +258,7 @@ impl NodeService {
     }
 
     /// Re-evaluates open proposals after startup, or if the voting members or the rules have changed since the last
-    /// run. Then performs a due rekey, and deletes personal data and answers that are no longer needed. Slow work
+    /// run. Then performs a due rekey, deletes personal data that is no longer needed, and migrates results. Slow work
     /// continues in the background after this method returns.
     pub(crate) async fn resolve_open_again(&self) {
         let inner = self.inner.clone();
@@ -268,7 +268,7 @@ impl NodeService {
                 tracing::warn!(%error, "failed to rekey the ledger; deposits are refused until the next attempt succeeds");
             }
             inner.governance.delete_unused_personal_data().await;
-            inner.governance.delete_lost_answers().await;
+            inner.governance.move_results_to_ledger().await;
         });
         match tokio::time::timeout(REEVALUATION_WAIT_TIMEOUT, work).await {
             Ok(Ok(())) => {}

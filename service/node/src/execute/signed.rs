@@ -75,8 +75,8 @@ pub(crate) struct Governance {
     private_tables: PrivateTablesReader,
     /// Seqno of the last governance decision after which personal data that is no longer needed was deleted.
     people_up_to: AtomicU64,
-    /// Seqno of the last change to a contract's terms after which the answers of replaced contracts were deleted.
-    answers_up_to: AtomicU64,
+    /// Seqno of the last change of the format level after which no result's content was left to move to the ledger.
+    results_moved_at: tokio::sync::Mutex<u64>,
 }
 
 impl Governance {
@@ -92,7 +92,7 @@ impl Governance {
             previews,
             private_tables,
             people_up_to: AtomicU64::new(0),
-            answers_up_to: AtomicU64::new(0),
+            results_moved_at: tokio::sync::Mutex::default(),
         }
     }
 
@@ -198,27 +198,21 @@ impl Governance {
         }
     }
 
-    /// Deletes the answers of replaced contracts. Like personal data, they are checked after every decision and at
-    /// startup.
-    pub(crate) async fn delete_lost_answers(&self) {
-        let change = self.executor.state().changed(application::terms::CONTRACT_TERMS).seqno;
-        if change <= self.answers_up_to.load(SeqCst) {
+    /// Moves the content of results from before format level 7 out of the state.
+    pub(crate) async fn move_results_to_ledger(&self) {
+        let Ok(mut moved_at) = self.results_moved_at.try_lock() else {
             return;
-        }
-        loop {
+        };
+        let level_change = self.executor.state().changed(protocol::tables::FORMAT).seqno;
+        while *moved_at < level_change {
             let state = self.executor.state();
-            let deleted = match blocking(move || results::has_lost_answers(state)).await {
-                Ok(true) => self.executor.write(results::delete_lost_answers).await.map(drop),
-                Ok(false) => break,
-                Err(error) => Err(error),
-            };
-            if let Err(error) = deleted {
-                tracing::warn!(%error, "failed to delete the answers of a replaced contract; they will be deleted with \
-                     the next decision");
-                return;
+            match blocking(move || results::has_content_in_memory(state)).await {
+                Ok(false) => *moved_at = level_change,
+                // Only the primary can write. Any other node tries again, and then finds nothing left to move.
+                Ok(true) if self.executor.write(results::move_content_to_ledger).await.is_ok() => {}
+                _ => return,
             }
         }
-        self.answers_up_to.fetch_max(change, SeqCst);
     }
 
     /// Runs the members' policy script on verified statements about a node's host data.

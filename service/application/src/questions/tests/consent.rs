@@ -48,7 +48,7 @@ impl World {
     }
 
     /// Asks, starts and answers a question.
-    fn complete(&mut self, id: &str) {
+    pub(super) fn complete(&mut self, id: &str) {
         self.ask(id, 60).unwrap();
         self.begin(id).unwrap();
         self.send(answer, id, &content("4711")).unwrap();
@@ -245,23 +245,4 @@ fn another_member_cannot_block_a_table_with_a_version_of_its_own() {
     world.set_granted(&ada, "c.patients.v2", false);
     world.complete("q");
     assert!(world.get_content(&ada, "q").is_ok());
-}
-
-#[test]
-fn answers_are_deleted_once_their_contract_is_replaced() {
-    let mut world = World::new();
-    let ada = world.ada.id.clone();
-    world.complete("q");
-    results::delete_lost_answers(&mut world.tx).unwrap();
-    assert!(world.tx.is_read_only());
-
-    let mut record = records::get(&mut world.tx, CONTRACT_TERMS, b"c").unwrap().unwrap();
-    record["replacedBy"] = json!("next");
-    world.tx.put(CONTRACT_TERMS, "c", record.to_string());
-    world.tx = commit(world.tx.clone());
-    assert!(results::has_lost_answers(world.tx.base().clone()));
-    results::delete_lost_answers(&mut world.tx).unwrap();
-    world.tx = commit(world.tx.clone());
-    assert!(!results::has_lost_answers(world.tx.base().clone()));
-    assert_eq!(refused(world.get_content(&ada, "q")), (404, "ResultContentNotFound"));
 }

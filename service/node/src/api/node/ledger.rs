@@ -23,6 +23,10 @@ use crate::{
     },
 };
 
+/// How often, and at which interval, a read of an archived value looks whether the ledger has been indexed.
+const INDEX_ATTEMPTS: u32 = 100;
+const INDEX_POLL_INTERVAL: std::time::Duration = std::time::Duration::from_millis(200);
+
 /// The formats in which a receipt, or the ledger entry that it covers, can be returned.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ReceiptFormat {
@@ -233,6 +237,25 @@ pub(crate) async fn query_ledger(
         handler(tx, caller, input, &ledger)
     })
     .await
+}
+
+/// Like [`query_ledger`], but waits for the index, because the route's clients do not expect status 202. Each attempt
+/// checks the state that is committed by then.
+pub(crate) async fn read_archived(
+    context: &NodeContext,
+    handler: LedgerHandler,
+    caller: &Caller,
+    input: Input,
+) -> HandlerResult {
+    for _ in 0..INDEX_ATTEMPTS {
+        let reply = query_ledger(context, handler, caller, input.clone()).await?;
+        if reply.output.status != 202 {
+            return Ok(reply);
+        }
+        tokio::time::sleep(INDEX_POLL_INTERVAL).await;
+    }
+    let message = "The node is still indexing its ledger. Try again later.";
+    Err(ApiError::new(503, codes::LEDGER_INDEXING, message).with_header("retry-after", "1"))
 }
 
 /// Runs a ledger query against the committed state, on a thread that may block on file reads.

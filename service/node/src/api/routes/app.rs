@@ -8,7 +8,7 @@ use application::{
     ca, changes, contracts, delegates, deposits, documents,
     dry_run::{DryRun, DryRunResult},
     events, evidence,
-    history::{HistoryEndpoint, LedgerHistory, TypedLedgerHandler},
+    history::{HistoryEndpoint, LedgerHandler, LedgerHistory, TypedLedgerHandler},
     inbox, invitations, log, member_list, oidc, permissions, proposals, release_policy, runtime_options, secrets,
     signing, stale_keys, user_proposals,
 };
@@ -83,12 +83,25 @@ pub(super) fn history(path: &'static str, history: &'static HistoryEndpoint) -> 
 
 /// Creates a route that reads committed transactions from the ledger for authenticated callers.
 pub(super) fn ledger<T: ResponseSchema>(path: &'static str, handler: TypedLedgerHandler<T>) -> ApiRoute {
+    ledger_route(path, handler, RouteHandler::Ledger)
+}
+
+/// Like [`ledger`], but the route waits for the ledger's index instead of responding with 202.
+pub(super) fn archived<T: ResponseSchema>(path: &'static str, handler: TypedLedgerHandler<T>) -> ApiRoute {
+    ledger_route(path, handler, RouteHandler::Archived)
+}
+
+fn ledger_route<T: ResponseSchema>(
+    path: &'static str,
+    handler: TypedLedgerHandler<T>,
+    kind: fn(LedgerHandler) -> RouteHandler,
+) -> ApiRoute {
     let handler = Box::leak(Box::new(
         move |tx: &mut Tx, caller: &Caller, input: &Input, ledger: &dyn LedgerHistory| {
             handler(tx, caller, input, ledger).map(Output::untyped)
         },
     ));
-    ApiRoute::new(APP, Get, path, RouteHandler::Ledger(handler))
+    ApiRoute::new(APP, Get, path, kind(handler))
         .auth(AUTHENTICATED)
         .responds::<T>()
 }

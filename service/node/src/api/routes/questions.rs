@@ -7,7 +7,7 @@ use application::{questions, results};
 use super::{
     ApiRoute,
     RouteMethod::{Get, Post, Put},
-    app::{AUTHENTICATED, MEMBERS, attested, attested_body, get},
+    app::{AUTHENTICATED, MEMBERS, archived, attested, attested_body, get},
 };
 
 pub(super) static ROUTES: LazyLock<Vec<ApiRoute>> = LazyLock::new(|| {
@@ -99,7 +99,7 @@ pub(super) static ROUTES: LazyLock<Vec<ApiRoute>> = LazyLock::new(|| {
         .errors(&[409])
         .auth(MEMBERS)
         .summary("Cancels a job's run, at the signed request of its asker or of an input's owner."),
-        get(
+        archived(
             "/contracts/{contractId}/results/{resultId}/content",
             results::get_content,
         )
