@@ -17,7 +17,7 @@ pub use expiry::expiry;
 pub use finding::{
     ACPI, CUSTODY, DEPOSITS, EARLIER_CONSTITUTIONS, EVIDENCE, Finding, IMAGE, IMAGE_BUILD, LAUNCH_MEASUREMENT, LIMITS,
     Level, NO_PROTECTION, PRIVATE_KEYS, PROGRAM_ATTESTED, PROGRAM_NOT_ATTESTED, QUORUMS, RECOVERY_DRILLS, RECOVERY_KEY,
-    REMOVED_NODES, RISK, SERVICE_CERTIFICATE, SERVICE_KEY, TOKEN_AUDIENCE,
+    REMOVED_NODES, RESUME, RISK, SERVICE_CERTIFICATE, SERVICE_KEY, TOKEN_AUDIENCE,
 };
 pub use judged::{Judged, JudgedMember};
 pub use powers::{ALL_BUT_ONE, ANY_PARTY, EACH_MEMBER, HOST_OPERATOR, Power, powers};
@@ -148,10 +148,7 @@ impl Service {
         let is_verified = (self.verified_state()?).is_some_and(|verified| verified.changes(judged).is_empty());
         let prepared = self.prepare_acknowledgement(options, is_verified).await?;
         let digest = self.update_state_digest().await?;
-        let constitution = self.constitution().await?;
-        let members = self.members().await?;
-        let application = self.application().await?;
-        let mut later = Judged::new(self, &fetch_facts(self).await?, &constitution, application, &members).await?;
+        let AssessedState { judged: mut later, .. } = AssessedState::read(self).await?;
         // The threshold rises when another invited member becomes active. Any other cause is an accepted proposal,
         // which is reported itself.
         if later.accepted_proposals == judged.accepted_proposals {
@@ -166,22 +163,53 @@ impl Service {
 
     /// Determines the service's protection from the given programs.
     pub(crate) async fn protection_trusting(&self, trusted: &TrustedPrograms) -> Result<ServiceProtection> {
-        let facts = fetch_facts(self).await?;
-        let protection = protection::evaluate(self, &facts, trusted).await?;
-        Ok(protection::check_image_build(protection, &self.application().await?).0)
+        let (facts, application, cluster) = tokio::try_join!(
+            fetch_facts(self),
+            self.application(),
+            protection::ClusterFacts::read(self)
+        )?;
+        let protection = protection::evaluate(self, &facts, cluster, trusted).await?;
+        Ok(protection::check_image_build(protection, &application).0)
+    }
+}
+
+/// The part of a service's state that a member acknowledges.
+struct AssessedState {
+    facts: ServiceFacts,
+    constitution: String,
+    members: Vec<Member>,
+    judged: Judged,
+}
+
+impl AssessedState {
+    async fn read(service: &Service) -> Result<Self> {
+        let (facts, constitution, members, application, proposals) = tokio::try_join!(
+            Box::pin(fetch_facts(service)),
+            service.constitution(),
+            service.members(),
+            service.application(),
+            service.proposals()
+        )?;
+        let judged = Judged::new(service, &facts, &constitution, application, &members, proposals);
+        Ok(Self {
+            facts,
+            constitution,
+            members,
+            judged,
+        })
     }
 }
 
 async fn fetch_facts(service: &Service) -> Result<ServiceFacts> {
-    let quote = service.quote().await?;
+    let (quote, info, node) = tokio::try_join!(service.quote(), service.service_info(), service.node_state())?;
     let join_policy = if quote.is_virtual() {
         None
     } else {
         Some(join_policy(service.connection()).await?)
     };
     Ok(ServiceFacts {
-        info: service.service_info().await?,
-        node: service.node_state().await?,
+        info,
+        node,
         join_program: join_policy.as_ref().and_then(|policy| policy.join_program.clone()),
         voted_policy: join_policy.map(NodePolicy::from_join_policy),
         quote,
@@ -236,9 +264,15 @@ pub async fn assess_for_activation(
     required: &TrustedPrograms,
     requires_all_shares: bool,
 ) -> Result<(Assessment, ServiceProtection, CustodyReport)> {
-    let (mut assessment, protection, report) =
-        assess_without_verifiers(service, expectations, required, requires_all_shares).await?;
-    assessment.findings.extend(trusted_verifiers(service).await?);
+    let assessing = Box::pin(assess_without_verifiers(
+        service,
+        expectations,
+        required,
+        requires_all_shares,
+    ));
+    let (assessed, verifiers) = tokio::join!(assessing, trusted_verifiers(service));
+    let (mut assessment, protection, report) = assessed?;
+    assessment.findings.extend(verifiers?);
     assessment
         .findings
         .sort_by_key(|finding| std::cmp::Reverse(finding.level));
@@ -265,6 +299,18 @@ pub async fn assess_state(service: &Service, expectations: Expectations<'_>) -> 
     )
 }
 
+/// In a strict service, a member that can decrypt the ledger alone can be removed only with its own vote.
+fn restrict_removals(powers: &mut Vec<Power>, members: &[Member], threshold: u64) {
+    let names = Names::new(members);
+    let is_quorum = |member: &&Member| member.holds_recovery_secret() || (member.holds_share() && threshold <= 1);
+    powers::restrict_removals(powers, |name| {
+        members
+            .iter()
+            .filter(is_quorum)
+            .any(|member| names.of(&member.id) == name)
+    });
+}
+
 async fn assess_without_verifiers(
     service: &Service,
     expectations: Expectations<'_>,
@@ -272,11 +318,23 @@ async fn assess_without_verifiers(
     requires_all_shares: bool,
 ) -> Result<(Assessment, ServiceProtection, CustodyReport)> {
     let trusted = service.trusted_programs()?.union(required);
-    let facts = fetch_facts(service).await?;
-    let constitution = service.constitution().await?;
-    let members = service.members().await?;
-    let application = service.application().await?;
-    let judged = Judged::new(service, &facts, &constitution, application, &members).await?;
+    let strangers = service.connection().without_identity()?;
+    let (state, cluster, report, exposed, recoveries, audiences, anonymous_access) = tokio::join!(
+        Box::pin(AssessedState::read(service)),
+        protection::ClusterFacts::read(service),
+        Box::pin(service.custody_report(&trusted, requires_all_shares)),
+        service.exposed_records(),
+        service.recoveries(),
+        service.token_audiences(),
+        findings::check_anonymous_access(&strangers),
+    );
+    let AssessedState {
+        facts,
+        constitution,
+        members,
+        judged,
+    } = state?;
+    let report = report?;
     let shipped = constitution == expectations.constitution;
     let is_strict = service.is_strict()?;
     let is_active =
@@ -301,7 +359,6 @@ async fn assess_without_verifiers(
         let differences = compared.into_iter().filter(|finding| finding.level == Level::Failure);
         findings.extend(differences.map(|finding| Finding::new(Level::Warning, finding.what, finding.text)));
     }
-    let report = service.custody_report(&trusted, requires_all_shares).await?;
     let names = Names::new(&members);
     findings.extend(custody::findings(&report, &names, is_strict, requires_all_shares));
     let upcoming = report.quorums.after_activation.as_ref();
@@ -310,7 +367,7 @@ async fn assess_without_verifiers(
         recovery_threshold: threshold,
         ..judged.clone()
     }));
-    let protection = protection::evaluate(service, &facts, &trusted).await?;
+    let protection = protection::evaluate(service, &facts, cluster?, &trusted).await?;
     let (protection, image_build) = protection::check_image_build(protection, &judged.application);
     findings.extend(image_build);
     findings.extend(protection::findings(
@@ -319,7 +376,7 @@ async fn assess_without_verifiers(
         &trusted,
         report.custody.service_key,
     ));
-    findings.extend(findings::check_private_keys(service.exposed_records().await)?);
+    findings.extend(findings::check_private_keys(exposed)?);
     let mut holders = shares::share_holders(
         &members,
         judged.recovery_threshold,
@@ -330,24 +387,15 @@ async fn assess_without_verifiers(
         holders.text.insert_str(0, "until you are active, ");
     }
     findings.push(holders);
-    let rehearsals = service.recoveries().await?.rehearsals;
+    let rehearsals = recoveries?.rehearsals;
     findings.extend(shares::check_recovery_drills(&members, &rehearsals, crate::now()));
-    findings.extend(findings::check_audiences(&service.token_audiences().await?));
-    let strangers = service.connection().without_identity()?;
-    findings.push(findings::check_anonymous_access(&strangers).await);
+    findings.extend(findings::check_audiences(&audiences?));
+    findings.push(anonymous_access);
     findings.sort_by_key(|finding| std::cmp::Reverse(finding.level));
-    let mut powers = powers(
-        &members,
-        threshold,
-        shipped,
-        facts.quote.format == findings::VIRTUAL_EVIDENCE_FORMAT,
-    );
+    let is_virtual = facts.quote.format == findings::VIRTUAL_EVIDENCE_FORMAT;
+    let mut powers = powers(&members, threshold, shipped, is_virtual);
     if report.custody.is_strict {
-        let is_quorum = |member: &Member| member.holds_recovery_secret() || (member.holds_share() && threshold <= 1);
-        let quorums: Vec<&Member> = members.iter().filter(|member| is_quorum(member)).collect();
-        powers::restrict_removals(&mut powers, |name| {
-            quorums.iter().any(|member| names.of(&member.id) == name)
-        });
+        restrict_removals(&mut powers, &members, threshold);
     }
     powers.extend(powers::merge(custody::powers(&report, &names)));
     let mut assessment = Assessment {

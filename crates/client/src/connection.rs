@@ -5,7 +5,7 @@ mod nodes;
 use std::{
     sync::{
         Arc, Mutex, PoisonError,
-        atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
+        atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed},
     },
     time::Duration,
 };
@@ -21,7 +21,7 @@ use crate::{
     endpoint::{self, Endpoint, NodeRequest},
     error,
     pin::RollbackDetector,
-    request_filter, tls, writes,
+    request_filter, shared_reads, tls, writes,
 };
 
 pub(crate) use failover::{LagBackoff, MAX_LAG};
@@ -57,6 +57,8 @@ impl ResponseStream {
 /// the URLs of new nodes.
 #[derive(Debug)]
 pub struct Connection {
+    /// Distinguishes this connection's [shared reads](crate::with_shared_reads) from those of other callers.
+    number: u64,
     first: Arc<Endpoint>,
     others: Vec<Arc<Endpoint>>,
     learned: LearnedEndpoints,
@@ -80,6 +82,8 @@ pub struct Connection {
     has_written: AtomicBool,
 }
 
+type Exchange<'a> = std::pin::Pin<Box<dyn Future<Output = Result<Answer>> + Send + 'a>>;
+
 /// Determines whether a request can be retried on another node if the first node does not respond.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum RetryPolicy {
@@ -99,7 +103,9 @@ impl Connection {
     /// # Errors
     /// [`ClientError::Url`], or [`ClientError::Crypto`] for a certificate or key that TLS does not support.
     pub fn new(url: &str, service: Certificate, identity: Option<Identity>) -> Result<Self> {
+        static CREATED: AtomicU64 = AtomicU64::new(0);
         Ok(Self {
+            number: CREATED.fetch_add(1, Relaxed),
             first: Arc::new(Endpoint::new(url, &service, identity.as_ref(), None)?),
             others: Vec::new(),
             learned: LearnedEndpoints::default(),
@@ -396,8 +402,33 @@ impl Connection {
     }
 
     /// Sends a request to a node that has all the transactions seen in previous responses, and returns the response.
-    async fn exchange(&self, mut request: NodeRequest<'_>, repeat: RetryPolicy) -> Result<Answer> {
+    async fn exchange(&self, request: NodeRequest<'_>, repeat: RetryPolicy) -> Result<Answer> {
         request_filter::check(&request.method, request.path)?;
+        if request.is_write || repeat != RetryPolicy::Always {
+            let outcome = self.exchange_unshared(request, repeat).await;
+            shared_reads::discard();
+            return outcome;
+        }
+        // A receipt or a transaction's status proves that the service is still the same, so it is always fetched.
+        let is_shared = matches!(request.body, Body::Empty)
+            && request.token == self.token.as_ref().map(Token::text)
+            && request.timeout.is_none()
+            && !request.path.contains("transaction_id=");
+        if !is_shared {
+            return self.exchange_unshared(request, repeat).await;
+        }
+        let method = request.method.clone();
+        let path = request.path;
+        let key = || (self.number, format!("{method} {path}"));
+        shared_reads::read(key, self.exchange_unshared(request, repeat)).await
+    }
+
+    /// The future is boxed, because it would otherwise be part of each branch of [`Self::exchange`].
+    fn exchange_unshared<'a>(&'a self, request: NodeRequest<'a>, repeat: RetryPolicy) -> Exchange<'a> {
+        Box::pin(self.exchange_with_any_node(request, repeat))
+    }
+
+    async fn exchange_with_any_node(&self, mut request: NodeRequest<'_>, repeat: RetryPolicy) -> Result<Answer> {
         if repeat == RetryPolicy::IfNotSent {
             self.leave_unresponsive_node().await;
         }

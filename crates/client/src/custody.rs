@@ -38,7 +38,7 @@ pub use consortium::{Means, SoleDecryptor};
 pub use constitutions::is_released_constitution;
 pub use finding::{Concern, Refusal, RiskFinding};
 pub(crate) use gate::collects_warnings;
-pub use gate::{Clearance, with_gate};
+pub use gate::{Clearance, RiskOwner, with_gate, with_risk_owner};
 pub(crate) use held_keys::DataKeys;
 pub(crate) use keys::is_trusted;
 pub use keys::{KeyCustody, KeyHistory, KeyRecord};

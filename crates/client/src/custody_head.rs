@@ -32,6 +32,11 @@ pub async fn with_custody_head<T>(expected: CustodyHead, request: impl Future<Ou
     EXCHANGE.scope(Exchange { expected, reported }, noting).await
 }
 
+/// Returns whether the current task runs inside [`with_custody_head`].
+pub(crate) fn is_noting() -> bool {
+    EXCHANGE.try_with(|_| ()).is_ok()
+}
+
 /// Returns the head to send with a request.
 pub(crate) fn expected(method: &Method) -> Option<CustodyHead> {
     let expected = EXCHANGE.try_with(|exchange| exchange.expected).ok();

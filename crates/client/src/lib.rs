@@ -99,6 +99,7 @@ pub mod resume;
 mod rollback_file;
 mod same_copy;
 mod service;
+mod shared_reads;
 mod tls;
 mod token_keys;
 mod types;
@@ -156,6 +157,7 @@ pub use protocol::{Action, Deciders, Matter, Parties, Principal, ResultTerms};
 pub use registry::{ExposedRecord, NodeRecord, TokenIssuer, TokenIssuers, TokenKey, User};
 pub use request_filter::{RequestFilter, with_request_filter};
 pub use service::{PinPolicy, Service};
+pub use shared_reads::with_shared_reads;
 pub use signer::{ExternalKey, KeyReference, SignerError};
 pub use token_keys::{OutdatedTokenKeys, TokenKeys};
 pub use types::{

@@ -28,6 +28,10 @@ pub(crate) async fn watch<T>(expected: CustodyHead, requests: impl Future<Output
     (output, other)
 }
 
+pub(crate) fn is_watching() -> bool {
+    WATCH.try_with(|_| ()).is_ok()
+}
+
 /// Returns whether a [`watch`] is running and has seen only the expected chain, so that its results can be cached.
 pub(crate) fn is_consistent() -> bool {
     WATCH.try_with(|watch| watch.other.get().is_none()).unwrap_or(false)

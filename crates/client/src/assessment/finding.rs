@@ -37,6 +37,8 @@ pub const PRIVATE_KEYS: &str = "private keys";
 
 /// Name of the finding that counts recovery drills.
 pub const RECOVERY_DRILLS: &str = "rehearsed";
+/// The subject of the finding about how the service restarts.
+pub const RESUME: &str = "resume";
 
 /// Name of the finding that the service certificate expires soon or has expired.
 pub const SERVICE_CERTIFICATE: &str = "service certificate";

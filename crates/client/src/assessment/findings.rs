@@ -261,7 +261,7 @@ fn check_resume_mode(judged: &Judged, told: Option<&Resume>) -> Finding {
         .and_then(|resume| resume.warning.as_ref())
         .filter(|_| !needs_members && judged.platform != VIRTUAL_EVIDENCE_FORMAT)
     {
-        return Finding::new(Level::Warning, "resume", format!("{}: {warning}", judged.resume));
+        return Finding::new(Level::Warning, super::RESUME, format!("{}: {warning}", judged.resume));
     }
     let (level, text) = match (judged.resume.as_str(), judged.platform.as_str()) {
         ("auto", VIRTUAL_EVIDENCE_FORMAT) => (
@@ -281,7 +281,7 @@ fn check_resume_mode(judged: &Judged, told: Option<&Resume>) -> Finding {
         ("recovery", _) => (Level::Good, "recovery: a restart requires the members' recovery shares"),
         _ => (Level::Warning, "the node does not report its resume mode"),
     };
-    Finding::new(level, "resume", text)
+    Finding::new(level, super::RESUME, text)
 }
 
 fn check_certificate_expiry(what: &'static str, certificate: &Certificate, now: i64) -> Option<Finding> {

@@ -3,7 +3,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::ServiceFacts;
-use crate::{AppVersion, Member, Result, Service};
+use crate::{AppVersion, Member, Proposal, Service};
 
 /// A snapshot of the assessed service state that can be stored and compared.
 ///
@@ -49,20 +49,21 @@ pub struct JudgedMember {
 }
 
 impl Judged {
-    pub(crate) async fn new(
+    pub(crate) fn new(
         service: &Service,
         facts: &ServiceFacts,
         constitution: &str,
         application: AppVersion,
         members: &[Member],
-    ) -> Result<Self> {
-        let proposals = service.proposals().await?.into_iter();
+        proposals: Vec<Proposal>,
+    ) -> Self {
         let mut accepted: Vec<String> = proposals
+            .into_iter()
             .filter(|proposal| proposal.state == "Accepted")
             .map(|proposal| proposal.id)
             .collect();
         accepted.sort();
-        Ok(Self {
+        Self {
             transaction_id: service.connection().highest_seen().unwrap_or_default().to_string(),
             service: service.connection().service().id(),
             status: facts.info.status.clone(),
@@ -81,7 +82,7 @@ impl Judged {
                 .map(|member| (member.id.clone(), JudgedMember::from(member)))
                 .collect(),
             accepted_proposals: accepted,
-        })
+        }
     }
 
     /// Describes how `later` differs from `self`. If the list is empty, a member that assessed `self` can acknowledge

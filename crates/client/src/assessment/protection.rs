@@ -45,20 +45,19 @@ pub(super) fn finding_name(level: Protection) -> &'static str {
 pub(super) async fn evaluate(
     service: &Service,
     facts: &ServiceFacts,
+    cluster: ClusterFacts,
     trusted: &TrustedPrograms,
 ) -> Result<ServiceProtection> {
     let connected = match &facts.tls {
         Some(tls) => NodeProtection::evaluate(&tls.public_key()?.id(), &facts.quote, trusted),
         None => NodeProtection::unprotected(&facts.quote.node_id, "it presented no TLS certificate"),
     };
-    let mut others = service.nodes().await?;
+    let mut others = cluster.nodes;
     others.retain(|node| node.status != NodeStatus::Pending.name() && node.id != connected.node_id);
     let others = others.iter().map(|node| NodeProtection::from_record(node, trusted));
     let nodes = [connected].into_iter().chain(others).collect();
 
-    let path = format!("/gov/service/join-policy?{API_VERSION}");
-    let policy: Value = service.connection().get(&path).await?.json("the join policy")?;
-    let mut admitted = AdmittedNodes::from_join_policy(&policy);
+    let mut admitted = AdmittedNodes::from_join_policy(&cluster.join_policy);
     let protection = ServiceProtection::new(nodes, admitted.limits(trusted));
     if protection.level < Protection::ProgramAttested {
         return Ok(protection);
@@ -74,6 +73,23 @@ pub(super) async fn evaluate(
     let subject = "nodes that have since been removed held the service keys, and the join policy used to admit";
     let limits = admitted.describe_limits(subject, trusted);
     Ok(limits.into_iter().fold(protection, ServiceProtection::with_limit))
+}
+
+/// A service's nodes, and the policy under which further nodes can join.
+pub(super) struct ClusterFacts {
+    nodes: Vec<crate::NodeRecord>,
+    join_policy: Value,
+}
+
+impl ClusterFacts {
+    pub(super) async fn read(service: &Service) -> Result<Self> {
+        let path = format!("/gov/service/join-policy?{API_VERSION}");
+        let (nodes, policy) = tokio::try_join!(service.nodes(), service.connection().get(&path))?;
+        Ok(Self {
+            nodes,
+            join_policy: policy.json("the join policy")?,
+        })
+    }
 }
 
 /// Returns the `remove_…` actions of the accepted proposals. This needs one request for each proposal that `service`

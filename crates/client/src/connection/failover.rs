@@ -358,6 +358,7 @@ impl LagBackoff {
     /// Sleeps before the next attempt, which may go to another node. Returns false once all nodes have been tried and
     /// the time limit has passed.
     pub(crate) async fn wait(&mut self, connection: &Connection) -> bool {
+        crate::shared_reads::discard();
         self.attempts += 1;
         if self.since.elapsed() >= self.max && self.attempts >= 2 * connection.urls().count() {
             return false;

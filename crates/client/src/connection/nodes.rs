@@ -184,6 +184,7 @@ impl Connection {
     /// Sends subsequent requests to the next node, if there is one. Nodes that failed recently are skipped as long as
     /// others remain.
     pub(crate) fn use_next_node(&self) {
+        crate::shared_reads::discard();
         let current = self.current_index();
         if let Some(next) = self.failover_order().into_iter().find(|index| *index != current) {
             self.current.store(next, Relaxed);

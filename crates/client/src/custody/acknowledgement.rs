@@ -158,7 +158,9 @@ impl Service {
     ) -> Preparation<'a> {
         Box::pin(async move {
             let id = self.connection().identity()?.id();
-            let mut survey = self.survey(self.custody().await?, Refusals::Report).await?;
+            let surveying = async { self.survey(self.custody().await?, Refusals::Report).await };
+            let (survey, keys) = tokio::join!(surveying, self.members_keys());
+            let mut survey = survey?;
             let is_joining = !survey.caller.as_ref().is_some_and(Member::is_active);
             if is_strict && is_joining {
                 self.check_recovery_key_is_unshared(survey.caller.as_ref())?;
@@ -196,7 +198,7 @@ impl Service {
                 state_digest: String::new(),
                 recovery_key: key,
                 warnings,
-                needs_spare_key: is_strict && self.members_keys().await?.iter().flatten().any(lacks_spare),
+                needs_spare_key: is_strict && keys?.iter().flatten().any(lacks_spare),
             };
             Ok(PreparedAcknowledgement {
                 fields,

@@ -40,7 +40,7 @@ pub(super) struct Decision {
 
 /// Identifies a state of the nodes and the options. Only a restart, which extends the chain, or an accepted proposal
 /// can change them.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct SetupVersion {
     pub(super) head: CustodyHead,
     pub(super) accepted_proposals: usize,

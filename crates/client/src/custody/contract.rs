@@ -12,13 +12,20 @@ use super::{
     finding::{Concern, RiskFinding},
     survey::Survey,
 };
-use crate::{Member, Names, PolicyStatus, Proposal, Result, Service, protection::token_warning};
+use crate::{Contract, Member, Names, PolicyStatus, Proposal, Result, Service, protection::token_warning};
 
 /// A contract's state at the time of the check.
 #[derive(Debug, Default)]
 pub(super) struct ContractCheck {
     pub(super) policy: Option<ReleasePolicy>,
     pub(super) findings: Vec<RiskFinding>,
+}
+
+/// The responses that concern one contract. A failure counts only if the check needs that response.
+pub(super) struct ContractFacts {
+    policy: ReleasePolicy,
+    contract: Result<Contract>,
+    has_voted_for_policy: Result<bool>,
 }
 
 impl Service {
@@ -52,14 +59,57 @@ impl Service {
     /// Checks one contract. Nothing has been decided about a draft, and a strict deposit is released only under the
     /// terms and policy that it names or that its owner votes for, so a draft causes no finding.
     pub(super) async fn check_contract(&self, survey: &Survey, id: &str) -> Result<ContractCheck> {
+        ContractFacts::check(self.read_contract(id).await?, survey, id)
+    }
+
+    /// Reads what [`ContractFacts::check`] needs. Returns `None` if the node cannot tie deposits to a policy.
+    pub(super) async fn read_contract(&self, id: &str) -> Result<Option<ContractFacts>> {
         let Some(policy) = self.release_policy(id).await? else {
+            return Ok(None);
+        };
+        let (contract, has_voted_for_policy) = tokio::join!(self.contract(id), self.has_voted_for_policy(id));
+        Ok(Some(ContractFacts {
+            policy,
+            contract,
+            has_voted_for_policy,
+        }))
+    }
+
+    /// Returns whether the caller has voted for every proposal that has shaped a contract's policy. Call this after
+    /// reading the policy, so that none of these proposals is missed.
+    async fn has_voted_for_policy(&self, contract: &str) -> Result<bool> {
+        let Some(member) = self.calling_member() else {
+            return Ok(false);
+        };
+        let proposals = self.proposals().await?;
+        let is_unvoted = |proposal: &&Proposal| {
+            let vote = proposal.final_votes.as_ref().and_then(|votes| votes.get(member));
+            proposal.state == "Accepted" && vote != Some(&true)
+        };
+        let unvoted: Vec<&Proposal> = proposals.iter().filter(is_unvoted).collect();
+        let decisions = self.decisions(&unvoted).await?;
+        Ok(!decisions
+            .iter()
+            .flat_map(|decision| &decision.policies)
+            .any(|changed| changed == contract))
+    }
+}
+
+impl ContractFacts {
+    pub(super) fn check(facts: Option<Self>, survey: &Survey, id: &str) -> Result<ContractCheck> {
+        let Some(Self {
+            policy,
+            contract,
+            has_voted_for_policy,
+        }) = facts
+        else {
             return Ok(ContractCheck::default());
         };
         let parties = policy.parties();
         let is_unseen = |cause: &String| !survey.state.shown.values().any(|shown| shown == cause);
         let mut findings = Vec::new();
         if policy.accepted {
-            let contract = self.contract(id).await?;
+            let contract = contract?;
             let mut votes = contract.final_votes.iter().flatten();
             let has_voted = votes.any(|vote| vote.vote && Some(vote.member_id.as_str()) == survey.caller_id());
             let cause = contract_cause(id, &contract.data, parties.as_deref());
@@ -73,7 +123,7 @@ impl Service {
         let next = policy.scheduled.as_ref().map(|next| &next.claims);
         let admits_software = !policy.claims.is_empty() || next.is_some() || !policy.delegates.is_empty();
         let cause = policy_cause(id, &policy.claims, next, &policy.delegates);
-        if admits_software && is_unseen(&cause) && !self.has_voted_for_policy(id).await? {
+        if admits_software && is_unseen(&cause) && !has_voted_for_policy? {
             let delegates = if policy.delegates.is_empty() {
                 ""
             } else {
@@ -123,25 +173,6 @@ impl Service {
             policy: Some(policy),
             findings,
         })
-    }
-
-    /// Returns whether the caller has voted for every proposal that has shaped a contract's policy. Call this after
-    /// reading the policy, so that none of these proposals is missed.
-    async fn has_voted_for_policy(&self, contract: &str) -> Result<bool> {
-        let Some(member) = self.calling_member() else {
-            return Ok(false);
-        };
-        let proposals = self.proposals().await?;
-        let is_unvoted = |proposal: &&Proposal| {
-            let vote = proposal.final_votes.as_ref().and_then(|votes| votes.get(member));
-            proposal.state == "Accepted" && vote != Some(&true)
-        };
-        let unvoted: Vec<&Proposal> = proposals.iter().filter(is_unvoted).collect();
-        let decisions = self.decisions(&unvoted).await?;
-        Ok(!decisions
-            .iter()
-            .flat_map(|decision| &decision.policies)
-            .any(|changed| changed == contract))
     }
 }
 

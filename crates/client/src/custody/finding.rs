@@ -1,9 +1,12 @@
 //! The gate's findings, and the refusal that they cause in a strict profile.
 
-use std::fmt;
+use std::{collections::BTreeSet, fmt};
 
 use protocol::custody::Risk;
 use serde::Serialize;
+
+/// Length of a refusal's digest. A host would have to find other causes with the same digest.
+const DIGEST_BYTES: usize = 16;
 
 /// The kind of a [`RiskFinding`]. Findings are reported in this order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -190,6 +193,16 @@ impl Refusal {
         let mut findings: Vec<RiskFinding> = findings.iter().filter(|found| found.is_blocking()).cloned().collect();
         findings.sort_by_key(|finding| finding.concern);
         (!findings.is_empty()).then_some(Self { findings })
+    }
+
+    /// Returns 32 hexadecimal digits that identify the causes of all the findings, or `None` if a finding cannot be
+    /// accepted.
+    #[must_use]
+    pub fn digest(&self) -> Option<String> {
+        let is_acceptable = self.findings.iter().all(|finding| finding.risk.is_some());
+        let causes: BTreeSet<&String> = self.findings.iter().flat_map(|finding| &finding.causes).collect();
+        let digest = crypto::sha256(serde_json::json!(causes).to_string().as_bytes());
+        is_acceptable.then(|| hex::encode(digest.split_at(DIGEST_BYTES).0))
     }
 
     /// Returns the fewest risks that cover all the findings that can be accepted.

@@ -2,7 +2,7 @@
 
 use std::{
     collections::BTreeSet,
-    sync::{Mutex, PoisonError},
+    sync::{Arc, Mutex, PoisonError},
 };
 
 use protocol::{consent::ReleasePolicy, custody::CustodyHead};
@@ -10,7 +10,7 @@ use protocol::{consent::ReleasePolicy, custody::CustodyHead};
 use super::{
     acceptance::Acceptance,
     chain::Custody,
-    contract::ContractCheck,
+    contract::ContractFacts,
     finding::{Refusal, RiskFinding},
     risks::preconditions,
     survey::{Refusals, unchecked},
@@ -22,11 +22,23 @@ const MAX_ATTEMPTS: u32 = 5;
 
 tokio::task_local! {
     static SCOPE: GateScope;
+    static OWNER: Arc<dyn RiskOwner>;
 }
 
 struct GateScope {
     acceptance: Acceptance,
     warnings: Mutex<Vec<RiskFinding>>,
+}
+
+/// Somebody who can accept a refusal's findings at the moment when they are found.
+pub trait RiskOwner: Send + Sync {
+    /// Returns whether the owner accepts exactly these findings for this request. Each of them has a [`Risk`](super::Risk).
+    fn accepts(&self, refusal: &Refusal) -> bool;
+}
+
+/// Runs `requests`, and asks `owner` before the gate refuses one of them. Tasks that the future spawns are not affected.
+pub async fn with_risk_owner<T>(owner: Arc<dyn RiskOwner>, requests: impl Future<Output = T>) -> T {
+    OWNER.scope(owner, requests).await
 }
 
 /// The gate's permission to send one deposit, with the state that the gate checked.
@@ -149,12 +161,17 @@ impl Service {
 
     async fn examine_chain(&self, custody: Custody, contract: Option<&str>, is_strict: bool) -> Result<Clearance> {
         let refusals = if is_strict { Refusals::Fail } else { Refusals::Report };
-        let survey = self.survey(custody, refusals).await?;
-        let mut findings = survey.findings(contract);
-        let checked = match contract {
-            Some(id) => refusals.apply(self.check_contract(&survey, id).await, "the contract", &mut findings)?,
-            None => ContractCheck::default(),
+        let facts = async {
+            match contract {
+                Some(id) => self.read_contract(id).await,
+                None => Ok(None),
+            }
         };
+        let (survey, facts) = tokio::join!(self.survey(custody, refusals), Box::pin(facts));
+        let survey = survey?;
+        let mut findings = survey.findings(contract);
+        let checked = facts.and_then(|facts| ContractFacts::check(facts, &survey, contract.unwrap_or_default()));
+        let checked = refusals.apply(checked, "the contract", &mut findings)?;
         findings.extend(checked.findings);
         current_acceptance().mark(&mut findings, &self.accepted_risks(&survey)?.causes);
         Ok(Clearance {
@@ -175,7 +192,10 @@ fn current_acceptance() -> Acceptance {
 /// Refuses a strict profile's blocking findings. Otherwise, retains the unaccepted findings and reports them.
 fn refuse_or_warn(findings: &mut Vec<RiskFinding>, is_strict: bool) -> Result<()> {
     if let Some(refusal) = Refusal::from_findings(findings).filter(|_| is_strict) {
-        return Err(ClientError::Blocked { refusal });
+        if refusal.digest().is_none() || !OWNER.try_with(|owner| owner.accepts(&refusal)).unwrap_or(false) {
+            return Err(ClientError::Blocked { refusal });
+        }
+        findings.retain(|finding| !finding.is_blocking());
     }
     findings.retain(|finding| !finding.is_accepted);
     findings.iter().for_each(warn);

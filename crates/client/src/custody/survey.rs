@@ -13,8 +13,9 @@ use super::{
     votes::{AUTOMATIC_CONSTITUTION, Outlook},
 };
 use crate::{
-    ClientError, Member, Proposal, Result, Service, Switch,
-    protection::{Protection, TrustedPrograms},
+    ClientError, Member, NodeState, Proposal, Result, Service, Switch,
+    concurrent::join_all,
+    protection::{Protection, ServiceProtection, TrustedPrograms},
     same_copy,
     witnesses::key_id,
 };
@@ -46,6 +47,18 @@ pub(super) struct Survey {
     /// The findings about the nodes, the options and the open proposals for which the caller has voted, and about
     /// requests that the service refused.
     pub(super) setup: Vec<RiskFinding>,
+}
+
+/// The findings about the nodes and the options if they are cached, and otherwise the responses that they follow from.
+enum Setup {
+    Checked(Vec<RiskFinding>),
+    Read(Box<SetupFacts>),
+}
+
+struct SetupFacts {
+    protection: Result<ServiceProtection>,
+    node: Result<NodeState>,
+    approvals: Result<Vec<&'static str>>,
 }
 
 /// How to treat a refused request to the application, which a service that is restarting does not serve.
@@ -128,30 +141,59 @@ impl Service {
         let state = self.gate_state()?;
         // The proposals are read first, so that one which is accepted meanwhile is not missed.
         let proposals = self.proposals().await?;
-        let (info, members) = tokio::join!(self.service_info(), self.members());
-        let info = info?;
-        let members = members?;
         let accepted: Vec<&Proposal> = (proposals.iter())
             .filter(|proposal| proposal.state == "Accepted")
             .collect();
-        let is_open = info.status == "Open";
         let trusted = self.gate_programs()?.union(programs);
-        let mut setup = self
-            .check_setup(&custody, accepted.len(), is_open, refusals, &trusted)
-            .await?;
-
-        let is_authenticated = self.calling_member().is_some() || self.connection().has_token();
-        let stale_keys = if is_open && is_authenticated && custody.head().is_some() {
-            refusals.apply(self.stale_keys().await, "the service's keys", &mut setup)?
-        } else {
-            Vec::new()
+        let version = SetupVersion {
+            head: custody.chain.head(),
+            accepted_proposals: accepted.len(),
+            trusted: serde_json::json!(trusted),
+            node: self.connection().peer().map(|certificate| certificate.id()),
         };
+        let cached = self.gate_cache().setup.clone().filter(|(cached, _)| *cached == version);
+        let is_authenticated = self.calling_member().is_some() || self.connection().has_token();
         let unrecorded = if custody.chain.is_complete() {
             &[][..]
         } else {
             &accepted
         };
-        let decisions = self.decisions(unrecorded).await?;
+        // These requests do not wait for the service's status. A response that does not apply to it is ignored.
+        let (info, members, setup, stale_keys, decisions, supported) = tokio::join!(
+            self.service_info(),
+            self.members(),
+            Box::pin(async {
+                match cached {
+                    Some((_, findings)) => Setup::Checked(findings),
+                    None => Setup::Read(Box::new(self.read_setup(&trusted).await)),
+                }
+            }),
+            async {
+                match is_authenticated && custody.head().is_some() {
+                    true => self.stale_keys().await,
+                    false => Ok(Vec::new()),
+                }
+            },
+            self.decisions(unrecorded),
+            Box::pin(async {
+                match self.calling_member().filter(|_| custody.head().is_some()) {
+                    Some(me) => self.supported_proposals(me, &proposals).await,
+                    None => Ok(Vec::new()),
+                }
+            }),
+        );
+        let info = info?;
+        let members = members?;
+        let is_open = info.status == "Open";
+        let mut setup = match setup {
+            Setup::Checked(findings) => findings,
+            Setup::Read(facts) => self.check_setup(*facts, version, is_open, refusals)?,
+        };
+        let stale_keys = match is_open {
+            true => refusals.apply(stale_keys, "the service's keys", &mut setup)?,
+            false => Vec::new(),
+        };
+        let decisions = decisions?;
         let caller = members
             .iter()
             .find(|member| Some(member.id.as_str()) == self.calling_member());
@@ -163,7 +205,6 @@ impl Service {
             custody.chain.is_strict(),
         );
         if let Some(caller) = caller.filter(|_| custody.head().is_some()) {
-            let supported = Box::pin(self.supported_proposals(&caller.id, &proposals)).await;
             let supported = refusals.apply(supported, "your votes", &mut setup)?;
             setup.extend(self.open_proposal_risks(&Outlook {
                 me: &caller.id,
@@ -194,29 +235,33 @@ impl Service {
         Ok(trusted.transpose()?.unwrap_or_default())
     }
 
-    /// Checks the nodes, the resume mode and the automatic approvals.
-    async fn check_setup(
-        &self,
-        custody: &Custody,
-        accepted_proposals: usize,
-        is_open: bool,
-        refusals: Refusals,
-        trusted: &TrustedPrograms,
-    ) -> Result<Vec<RiskFinding>> {
-        let version = SetupVersion {
-            head: custody.chain.head(),
-            accepted_proposals,
-            trusted: serde_json::json!(trusted),
-            node: self.connection().peer().map(|certificate| certificate.id()),
-        };
-        if let Some((_, findings)) = (self.gate_cache().setup.as_ref()).filter(|(cached, _)| *cached == version) {
-            return Ok(findings.clone());
-        }
+    async fn read_setup(&self, trusted: &TrustedPrograms) -> SetupFacts {
         let (protection, node, approvals) = tokio::join!(
             self.protection_trusting(trusted),
             self.node_state(),
-            self.automatic_approvals(is_open)
+            self.automatic_approvals()
         );
+        SetupFacts {
+            protection,
+            node,
+            approvals,
+        }
+    }
+
+    /// Checks the nodes, the resume mode and the automatic approvals.
+    fn check_setup(
+        &self,
+        facts: SetupFacts,
+        version: SetupVersion,
+        is_open: bool,
+        refusals: Refusals,
+    ) -> Result<Vec<RiskFinding>> {
+        let SetupFacts {
+            protection,
+            node,
+            approvals,
+        } = facts;
+        let approvals = if is_open { approvals } else { Ok(Vec::new()) };
         let protection = protection?;
         let mut findings = Vec::new();
         match protection.level {
@@ -240,7 +285,7 @@ impl Service {
             let text = "the host can restart the service from an older disk without the members' confirmation";
             findings.push(RiskFinding::new(Concern::UnwitnessedRestarts, text));
         }
-        let is_complete = approvals.is_ok() && is_open && custody.head().is_some() && same_copy::is_consistent();
+        let is_complete = approvals.is_ok() && is_open && version.head.length > 0 && same_copy::is_consistent();
         for option in refusals.apply(approvals, "the service's options", &mut findings)? {
             let text = format!(
                 "an operator can decide without a vote while {option} is enabled. Propose `cgs option disable {option}`"
@@ -257,13 +302,12 @@ impl Service {
         Ok(findings)
     }
 
-    async fn automatic_approvals(&self, is_open: bool) -> Result<Vec<&'static str>> {
+    async fn automatic_approvals(&self) -> Result<Vec<&'static str>> {
+        let statuses = join_all(AUTOMATIC_APPROVALS.map(|option| self.service_option(option)).into()).await;
         let mut enabled = Vec::new();
-        if is_open {
-            for option in AUTOMATIC_APPROVALS {
-                if self.service_option(option).await?.status == Switch::Enabled {
-                    enabled.push(option);
-                }
+        for (option, status) in AUTOMATIC_APPROVALS.into_iter().zip(statuses) {
+            if status?.status == Switch::Enabled {
+                enabled.push(option);
             }
         }
         Ok(enabled)

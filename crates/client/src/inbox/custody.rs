@@ -36,13 +36,36 @@ const UPDATE_TOKEN_KEYS: &str = "The service has rotated its token keys. Until y
 const MAKE_STRICT: &str = "A strict profile refuses to send a key that somebody else could read, unless you accept that \
      risk. This profile only warns.";
 
+/// The responses from which the items about custody follow.
+pub(super) struct CustodyFacts {
+    custody: Result<Custody>,
+    deposits: Result<Vec<Deposit>>,
+    stale: Result<Vec<StaleKey>>,
+    token_keys: Result<Vec<OutdatedTokenKeys>>,
+}
+
 impl Service {
+    pub(super) async fn custody_facts(&self) -> CustodyFacts {
+        let (custody, deposits, stale, token_keys) = tokio::join!(
+            self.custody(),
+            self.deposits(),
+            self.stale_keys(),
+            self.outdated_token_keys()
+        );
+        CustodyFacts {
+            custody,
+            deposits,
+            stale,
+            token_keys,
+        }
+    }
+
     /// Returns the items that follow from the custody chain, which is empty below format level 3.
     ///
     /// Every page of the web UI loads the inbox, and a member must always be able to withdraw consent. A failure is
     /// therefore reported as an item instead of an error.
-    pub(super) async fn custody_items(&self, members: &[Member]) -> Vec<InboxItem> {
-        self.read_custody_items(members).await.unwrap_or_else(|why| {
+    pub(super) fn custody_items(&self, facts: CustodyFacts, members: &[Member]) -> Vec<InboxItem> {
+        self.check_custody(facts, members).unwrap_or_else(|why| {
             let summary = "the record of who can decrypt your deposits, which could not be checked";
             vec![InboxItem {
                 advice: Some(format!("The check failed: {why}.")),
@@ -51,12 +74,17 @@ impl Service {
         })
     }
 
-    async fn read_custody_items(&self, members: &[Member]) -> Result<Vec<InboxItem>> {
+    fn check_custody(&self, facts: CustodyFacts, members: &[Member]) -> Result<Vec<InboxItem>> {
         let me = members.iter().find(|member| self.is_caller(&member.id));
         if me.is_some_and(|me| !me.is_active()) {
             return Ok(Vec::new());
         }
-        let (custody, deposits, stale) = tokio::join!(self.custody(), self.deposits(), self.stale_keys());
+        let CustodyFacts {
+            custody,
+            deposits,
+            stale,
+            token_keys,
+        } = facts;
         let custody = custody?;
         let chain = &custody.chain;
         if chain.current_epoch().is_none() {
@@ -73,11 +101,7 @@ impl Service {
         if me.is_some_and(Member::decides) {
             items.extend(if_available(stale)?.iter().map(stale_item));
         }
-        items.extend(
-            if_available(self.outdated_token_keys().await)?
-                .into_iter()
-                .map(token_keys_item),
-        );
+        items.extend(if_available(token_keys)?.into_iter().map(token_keys_item));
         // A service that was created without `--strict` at this level had the choice, so its members are not asked.
         let is_offered = chain.is_strict() || !chain.is_complete();
         if let Some(me) = me.filter(|me| is_offered && custody.lacks_key_confirmation(me)) {

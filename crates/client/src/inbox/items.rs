@@ -73,8 +73,12 @@ impl Service {
     }
 
     async fn read_inbox(&self, path: &str) -> Result<Inbox> {
-        let (answer, members, issuers) =
-            tokio::join!(self.connection().get(path), self.members(), self.token_issuers());
+        let (answer, members, issuers, custody) = tokio::join!(
+            self.connection().get(path),
+            self.members(),
+            self.token_issuers(),
+            Box::pin(self.custody_facts())
+        );
         let mut ending = members
             .as_ref()
             .map_or_else(|_| Vec::new(), |members| self.expiring_certificates(members));
@@ -89,9 +93,8 @@ impl Service {
             Ok(answer) => {
                 let members = members?;
                 let entries = self.describe_entries(answer.list("the inbox")?, &members);
-                let (items, custody) = tokio::join!(entries, Box::pin(self.custody_items(&members)));
-                ending.extend(custody);
-                items?
+                ending.extend(self.custody_items(custody, &members));
+                entries.await?
             }
             // Build the inbox on the client if the service is not open yet, or is too old to provide one.
             Err(ClientError::Refused { status: 404 | 405, .. }) => self.fallback_inbox_items(&members?).await?,

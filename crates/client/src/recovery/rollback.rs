@@ -81,8 +81,8 @@ impl Service {
             return Ok(());
         }
         let is_awaited: Boxed<'_, bool> = Box::pin(async {
-            let restart = self.resume_status().await?;
-            Ok(restart.is_some_and(|status| status.awaits(me)) || self.awaits_recovery_confirmation().await?)
+            let (restart, is_recovered) = tokio::join!(self.resume_status(), self.awaits_recovery_confirmation());
+            Ok(restart?.is_some_and(|status| status.awaits(me)) || is_recovered?)
         });
         if is_awaited.await? {
             file.record(true)?;
