@@ -151,7 +151,7 @@ impl Failure {
         let mut message = format!("Nothing was sent, because {}.", reasons.join(". Also, "));
         if refusal.findings.iter().all(|finding| finding.risk.is_some()) {
             message += " To accept these risks for your deposits, use the web UI's page /ui/risks or run `cgs service \
-                 acknowledge --accept RISK`. To accept them for a vote, vote in the web UI or with `cgs proposal vote`.";
+                 acknowledge --accept RISK`. To accept them for a vote, vote in the web UI or with `cgs review`.";
         }
         let error =
             json!({"code": BLOCKED, "message": message, "risks": refusal.risks(), "findings": refusal.findings});

@@ -8,10 +8,10 @@ use std::{
     time::{Duration, Instant},
 };
 
-use client::{CleanRoomResult, Service};
+use client::Service;
 use crypto::{Zeroizing, random_bytes, streaming_aead::Decryption};
 use supervisor::Mutex;
-use workflows::results::record_review;
+use workflows::results::UnlockedResult;
 
 use crate::reply::Failure;
 
@@ -28,8 +28,7 @@ pub(crate) struct Openings(Mutex<BTreeMap<String, OpenFile>>);
 /// Decryption state of one result file.
 pub(crate) struct OpenFile {
     service: Arc<Service>,
-    contract: String,
-    result: CleanRoomResult,
+    unlocked: UnlockedResult,
     /// The streaming decryptor, or `None` once the last chunk has arrived.
     decryption: Option<Decryption>,
     /// Index of the next expected chunk.
@@ -42,8 +41,7 @@ pub(crate) struct OpenFile {
 impl fmt::Debug for OpenFile {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("OpenFile")
-            .field("contract", &self.contract)
-            .field("result", &self.result.id)
+            .field("unlocked", &self.unlocked)
             .field("next", &self.next)
             .finish_non_exhaustive()
     }
@@ -110,13 +108,11 @@ impl Openings {
 }
 
 impl OpenFile {
-    /// Starts decrypting a result with its key. The result's description must be available.
-    pub(crate) fn new(service: Arc<Service>, contract: String, result: CleanRoomResult, key: &[u8; 32]) -> Self {
+    pub(crate) fn new(service: Arc<Service>, unlocked: UnlockedResult) -> Self {
         Self {
             service,
-            contract,
-            result,
-            decryption: Some(Decryption::new(key)),
+            decryption: Some(unlocked.start()),
+            unlocked,
             next: 0,
             latest: Zeroizing::default(),
             used: Instant::now(),
@@ -146,14 +142,18 @@ impl OpenFile {
     /// Verifies the whole file against the result that the clean room submitted, and records that the member has read
     /// it.
     fn finish(&mut self) -> Result<(), Failure> {
-        match self.decryption.take().map(Decryption::finish) {
-            Some(read) if record_review(&self.service, &self.contract, &self.result, &read)? => Ok(()),
+        match self
+            .decryption
+            .take()
+            .map(|decryption| self.unlocked.finish(decryption))
+        {
+            Some(Ok(verified)) => Ok(verified.record_review(&self.service)?),
             _ => Err(self.mismatch_error()),
         }
     }
 
     fn mismatch_error(&self) -> Failure {
-        let name = self.result.name.as_deref().unwrap_or(&self.result.id);
+        let name = &self.unlocked.description().name;
         let message = format!(
             "This file is damaged, incomplete or not the one that the clean room submitted as {name:?}. Discard any \
              data that you read from it, and download the file again."
@@ -194,7 +194,7 @@ mod tests {
         let connection = client::Connection::new("https://service.example", certificate, None).unwrap();
         let service = Arc::new(Service::without_pin(connection));
         let listed = json!({"id": "r", "state": "Pending", "commitment": "ab", "needs": 1, "approvals": []});
-        let mut result: CleanRoomResult = serde_json::from_value(listed).unwrap();
+        let mut result: client::CleanRoomResult = serde_json::from_value(listed).unwrap();
         let digest = hex::encode(sha256(announced));
         let about = json!({"name": "weights", "digest": digest, "size": announced.len(), "summary": ""});
         result.description = serde_json::from_value(about).unwrap();
@@ -202,7 +202,10 @@ mod tests {
         encrypt(&KEY, content, &mut sealed).unwrap();
         let openings = Openings::default();
         let id = openings
-            .add(OpenFile::new(service, "trial".into(), result, &KEY))
+            .add(OpenFile::new(
+                service,
+                UnlockedResult::new("trial", result, Zeroizing::new(KEY)).unwrap(),
+            ))
             .unwrap();
         (sealed.chunks(PIECE).map(<[u8]>::to_vec).collect(), openings, id)
     }
@@ -245,7 +248,7 @@ mod tests {
         let file = |openings: &Openings| openings.0.lock().remove(&id).unwrap();
         let open = file(&openings);
         for number in 0..MAX_OPENINGS {
-            let copy = OpenFile::new(open.service.clone(), open.contract.clone(), open.result.clone(), &KEY);
+            let copy = OpenFile::new(open.service.clone(), open.unlocked.clone());
             openings.0.lock().insert(number.to_string(), copy);
         }
         assert_eq!(openings.add(open).unwrap_err().status(), 503);

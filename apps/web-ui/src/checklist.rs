@@ -1,13 +1,22 @@
 //! The checklist on a contract's page, and the reminders that the inbox takes from it.
 
-use std::sync::Arc;
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use askama::{Template, filters::Safe};
 use client::TxId;
 use supervisor::Mutex;
-use workflows::checklist::{Checklist, JobTask, Reminder, Task, TaskAction, reminders};
+use workflows::{
+    decisions::CarriedKind,
+    tasks::{Agenda, Checklist, JobTask, Task, TaskAction},
+};
 
 use crate::{context::PartContext, error_page::Result, page::render, text::segment};
+
+/// A request that no clean room starts becomes a task without any transaction, so a cached agenda also expires.
+const MAX_AGENDA_AGE: Duration = Duration::from_secs(60);
 
 #[derive(Template)]
 #[template(path = "contracts/checklist.html")]
@@ -33,9 +42,14 @@ pub(crate) fn task_url(task: &Task, contract: &str) -> String {
     let page = format!("/ui/contracts/{}", segment(contract));
     match &task.action {
         TaskAction::Join { member } => format!("/ui/members/{}#invitation", segment(member)),
-        TaskAction::Vote { proposal } => format!("/ui/proposals/{}", segment(proposal)),
+        TaskAction::Vote { proposal, .. } => format!("/ui/proposals/{}", segment(proposal)),
         TaskAction::Review { result } => format!("{page}/results/{}", segment(result)),
         TaskAction::ProposeText => page + "#text",
+        TaskAction::CarryOver {
+            kind: CarriedKind::Job, ..
+        } => page + "#jobs",
+        TaskAction::CarryOver { .. } => page + "#tables",
+        TaskAction::Approve { .. } | TaskAction::Query { .. } => page + "#questions",
         TaskAction::ProposePolicy => page + "#policy",
         TaskAction::ProvideData { .. } | TaskAction::AllowTrustedHost { tables: false, .. } => page + "/data",
         TaskAction::PublishTable { .. } | TaskAction::AllowTrustedHost { tables: true, .. } => page + "#tables",
@@ -53,45 +67,51 @@ fn terminal_command(task: &Task) -> Option<&'static str> {
             jobs: Some(JobTask::StartRunner),
             ..
         } => Some("cgs room run --jobs"),
+        TaskAction::CarryOver {
+            kind: CarriedKind::Job, ..
+        } => Some("cgs review"),
         _ => None,
     }
 }
 
-/// Keeps the reminders until the service's next transaction, because an open inbox polls for them.
+/// Keeps the agenda until the service's next transaction, because an open inbox polls for it.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct ReminderCache(Arc<Mutex<Option<CachedReminders>>>);
+pub(crate) struct AgendaCache(Arc<Mutex<Option<CachedAgenda>>>);
 
 #[derive(Debug, Clone)]
-struct CachedReminders {
+struct CachedAgenda {
     /// The service's URL, the member's ID and the latest transaction.
     key: (String, Option<String>, Option<TxId>),
-    reminders: Vec<Reminder>,
+    read_at: Instant,
+    agenda: Agenda,
 }
 
-impl ReminderCache {
-    /// Returns the member's reminders. They are only advice, so a failure does not hide the rest of the inbox.
-    pub(crate) async fn read(&self, context: &PartContext) -> Vec<Reminder> {
+impl AgendaCache {
+    /// Returns the member's agenda. It is only advice, so a failure does not hide the rest of the inbox.
+    pub(crate) async fn read(&self, context: &PartContext) -> Agenda {
         let connection = context.service().connection();
         let key = (
             connection.url().to_owned(),
             context.session.member_id().map(str::to_owned),
             connection.highest_seen(),
         );
-        let cached = self.0.lock().clone().filter(|cached| cached.key == key);
-        if let Some(cached) = cached {
-            return cached.reminders;
+        let cached = self.0.lock().clone();
+        if let Some(cached) = cached.filter(|cached| cached.key == key && cached.read_at.elapsed() < MAX_AGENDA_AGE) {
+            return cached.agenda;
         }
-        match reminders(context.service(), &context.members, &context.names).await {
-            Ok(reminders) => {
-                *self.0.lock() = Some(CachedReminders {
+        match Agenda::read(context.service()).await {
+            Ok(agenda) => {
+                let cached = CachedAgenda {
                     key,
-                    reminders: reminders.clone(),
-                });
-                reminders
+                    read_at: Instant::now(),
+                    agenda: agenda.clone(),
+                };
+                *self.0.lock() = Some(cached);
+                agenda
             }
             Err(why) => {
                 tracing::warn!(%why, "failed to find the contracts' next steps");
-                Vec::new()
+                Agenda::default()
             }
         }
     }

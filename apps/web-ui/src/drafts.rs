@@ -286,10 +286,7 @@ pub(crate) async fn render_next_steps(
     {
         return Ok(FormSection::default());
     }
-    let mut warnings = match now.known_terms().replaces {
-        Some(replaced) => workflows::check::check_replacement(&replaced, visit.service()).await?,
-        None => Vec::new(),
-    };
+    let mut warnings = workflows::check::check_replacement(&now.known_terms(), visit.service()).await?;
     if now.kind == TextKind::Contract {
         warnings.extend(removed_terms(now, visit).await?);
         let exposure = visit.service().copy_exposure(&now.id, now.terms.as_ref()).await?;

@@ -13,10 +13,10 @@ use jiff::civil::Date;
 use protocol::terms::key::REPLACES;
 use serde::Deserialize;
 use serde_json::Value;
-use workflows::checklist::Reminder;
+use workflows::tasks::{Agenda, ListedTask};
 
 use crate::{
-    checklist::ReminderCache,
+    checklist::AgendaCache,
     context::{PageContext, PartContext, actionable_inbox},
     error_page::Result,
     page::{PageLayout, Section, page},
@@ -42,7 +42,7 @@ pub(crate) fn routes() -> Routes {
         .page("/ui", inbox)
         .page("/ui/inbox/lists", poll_lists)
         .page("/ui/inbox/waiting", pending::page)
-        .with_extension(ReminderCache::default())
+        .with_extension(AgendaCache::default())
 }
 
 #[derive(Template)]
@@ -53,11 +53,11 @@ struct InboxPage {
     lists: Safe<String>,
 }
 
-async fn inbox(visit: PageContext, Extension(reminders): Extension<ReminderCache>) -> Result {
+async fn inbox(visit: PageContext, Extension(agenda): Extension<AgendaCache>) -> Result {
     let request = FeaturedProposal::load(&visit).await?;
     let shown = request.as_ref().map(|request| request.details.proposal.id.as_str());
     let lists = InboxLists::load(&visit, &visit.inbox.items, shown).await?;
-    let lists = lists.with_reminders(&reminders.read(&visit).await);
+    let lists = lists.with_reminders(&agenda.read(&visit).await, &visit.inbox);
     Ok(page(&InboxPage {
         frame: visit.frame(Section::Inbox),
         lists: lists.part(shown)?.html(),
@@ -135,25 +135,29 @@ struct ExcludeQuery {
 /// Serves the inbox lists to a page that is polling for updates.
 async fn poll_lists(
     context: PartContext,
-    Extension(reminders): Extension<ReminderCache>,
+    Extension(agenda): Extension<AgendaCache>,
     Query(ExcludeQuery { but }): Query<ExcludeQuery>,
     Query(known): Query<PollQuery>,
 ) -> Result {
     let inbox = actionable_inbox(context.service()).await?;
     let shown = Some(but.as_str()).filter(|but| !but.is_empty());
     let lists = InboxLists::load(&context, &inbox.items, shown).await?;
-    let lists = lists.with_reminders(&reminders.read(&context).await);
+    let lists = lists.with_reminders(&agenda.read(&context).await, &inbox);
     Ok(lists.part(shown)?.respond(&known))
 }
 
 impl InboxLists {
     /// Adds the reminders. The next step in a contract heads an inbox that has nothing else to ask for.
-    fn with_reminders(mut self, reminders: &[Reminder]) -> Self {
+    fn with_reminders(mut self, agenda: &Agenda, inbox: &client::Inbox) -> Self {
+        let reminders: Vec<&ListedTask> = agenda.reminders(inbox).collect();
         let lists_invited = matches!(self.headline, Some(Headline::Invited(..)));
         let unlisted = reminders
             .iter()
             .filter(|next| next.contract.is_some() || !lists_invited);
-        self.steps = unlisted.take(MAX_WAITING).map(InboxRow::from).collect();
+        self.steps = unlisted
+            .take(MAX_WAITING)
+            .map(|listed| InboxRow::from(*listed))
+            .collect();
         if matches!(self.headline, Some(Headline::Nothing)) && reminders.iter().any(|next| next.contract.is_some()) {
             self.headline = Some(Headline::First(self.steps.remove(0)));
         }

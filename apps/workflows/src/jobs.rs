@@ -6,6 +6,7 @@
 //! 3. Each owner of an input signs the digest that it was shown, with [`JobVersion::decide`].
 //! 4. [`JobVersion::run`] starts a [`Run`], whose output the owners review.
 
+mod carry_over;
 mod catalogue;
 mod contract_inputs;
 mod definition;
@@ -38,6 +39,7 @@ mod tests;
 mod version;
 mod warnings;
 
+pub use carry_over::CarriedJob;
 pub use catalogue::{Baseline, Catalogue, JobSummary};
 pub use contract_inputs::{ContractInput, ContractInputs, InferredInputs};
 pub use definition::{JobDefinition, error_output, is_job};
@@ -45,7 +47,7 @@ pub use engine::Engine;
 pub use environment::{EnvironmentChoice, Lock, STANDARD_LOCK, environment_label, environment_name};
 pub(crate) use facts::join;
 pub use facts::{Fact, FactKind, changed_facts, format_label, list_members};
-pub use inbox::{blocked_runs, describe_runs};
+pub use inbox::describe_runs;
 pub use inputs::{InputName, StoreChoice, format_of, identifiers};
 pub use outdated::{StopReason, StoppedJob, stopped_by, visible_grants};
 pub use parameters::{Parameter, guess_value, parse_parameters, split_assignment};

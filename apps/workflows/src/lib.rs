@@ -3,7 +3,7 @@
 //! | Module | Purpose |
 //! |---|---|
 //! | `text` | Reads a contract or document, unsealing it if needed, and writes drafts: [`TextKind`], [`CurrentText`] |
-//! | `results` | Reviewer decisions on clean room results |
+//! | `results` | Opening clean room results, and the reviewers' decisions on them |
 //! | `analyses` | Writing, checking and proposing an analysis |
 //! | `answers` | Clean room answers to queries |
 //! | `jobs` | Proposing, approving and running scripts, and reading their outputs |
@@ -17,7 +17,9 @@
 //! | `description`, `delegations` | The values that a proposal signs, such as a newcomer's code, and their meaning |
 //! | `changes`, `remarks` | The records that a proposal would change, and the consequences |
 //! | `check` | Errors and warnings for a proposal's actions, before they are signed |
-//! | `checklist` | A contract's steps from its members to a reviewed result, and who acts next |
+//! | `tasks` | The open tasks of each contract and of the caller, and who can do them |
+//! | `decisions` | What a member approves or rejects, and what it must know about that |
+//! | `risks` | The three questions about who else could get an owner's data |
 //! | `log` | Service log entries in plain language, for lists and for the web UI |
 //! | `consortium` | Compares a consortium file with a running service |
 //! | `policy_change`, `policy_lint` | Clean room policy changes, and checks for mistakes in policies |
@@ -47,10 +49,10 @@ pub mod analyses;
 pub mod answers;
 mod changes;
 pub mod check;
-pub mod checklist;
 mod consequences;
 pub mod consortium;
 pub mod data_sets;
+pub mod decisions;
 pub mod delegations;
 pub mod description;
 pub mod execution;
@@ -68,7 +70,9 @@ pub mod purpose;
 mod recent_contracts;
 mod remarks;
 pub mod results;
+pub mod risks;
 pub mod tables;
+pub mod tasks;
 pub mod terms;
 mod text;
 pub mod withdrawals;

@@ -1,7 +1,11 @@
-//! Reviewer decisions on clean room results.
+//! Opening clean room results, and the reviewers' decisions on them.
 
-use client::{CleanRoomResult, ResultState, Service};
-use crypto::streaming_aead::Plaintext;
+mod opening;
+
+use client::{CleanRoomResult, Service};
+
+pub(crate) use opening::record_review;
+pub use opening::{OpenError, UnlockedResult, VerifiedResult};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ResultVerdict {
@@ -38,28 +42,6 @@ impl ResultVerdict {
             Self::Reject => service.reject_result(contract, result, reason).await,
         }
     }
-}
-
-/// Records that the member has read a result's file, which is required before the member can approve it. Returns
-/// `false` if `file` is not the file that was announced. A run's file only wraps its output, so reading that file
-/// is not a review.
-///
-/// # Errors
-/// Fails if the review record cannot be written.
-pub fn record_review(
-    service: &Service,
-    contract: &str,
-    result: &CleanRoomResult,
-    file: &Plaintext,
-) -> client::Result<bool> {
-    let announced = result.description.as_ref();
-    if !announced.is_some_and(|announced| announced.digest == hex::encode(file.digest) && announced.size == file.size) {
-        return Ok(false);
-    }
-    if result.state == ResultState::Pending && !crate::jobs::output::is_run(result) {
-        service.remember_review(contract, result)?;
-    }
-    Ok(true)
 }
 
 /// Returns whether the clean room submitted a result inline, so that the service stores its encrypted file.

@@ -14,7 +14,7 @@ use tabular::Table;
 pub use carry_over::{CarriedAnalysis, CarriedTable, CarryOver};
 pub use join_key::contract_key;
 pub use new_table::{NewTable, Progress, inherited_table, write_and_propose};
-pub(crate) use published::{MAX_CONCURRENT_FETCHES, find_document};
+pub(crate) use published::{MAX_CONCURRENT_FETCHES, contract_documents, find_document};
 pub use published::{PublishedTable, TableVersion, accepted_documents, digest, read_terms, replaced_contracts};
 pub use state::{TableState, consent_note, inherited_key_notes, latest_successor, successor_note};
 

@@ -1,9 +1,11 @@
 //! Describes contract terms in plain language.
 
+pub mod amendment;
 mod budgets;
 pub mod comparison;
 pub mod default_budget;
 pub mod extension;
+pub mod presets;
 
 pub use budgets::{budget, budget_option, charge, fetch_renewed_budgets};
 use client::{Names, TermsStatus};

@@ -15,6 +15,7 @@ use crate::{
     result_decryption::OpenFile,
     routes::{Route, routes},
 };
+use workflows::results::{OpenError, UnlockedResult};
 
 /// Maximum body size of a request to decrypt one chunk: the base64-encoded chunk plus the other JSON fields.
 const MAX_CHUNK_BODY_BYTES: usize = PIECE.div_ceil(3) * 4 + 256;
@@ -148,23 +149,19 @@ async fn open(call: Call) -> EndpointResult {
     let result = service.result(&contract, id).await?;
     let of = &contract;
     let opened = &result;
-    let asking = call
-        .upstream
-        .signed(|service: Arc<Service>| async move { service.result_key(of, opened).await });
-    let key = asking.await?;
-    // Fetch the result again if its description was withheld. A reviewer who is also a recipient can read the
-    // description only after obtaining the result's key.
-    let result = match result.description {
-        Some(_) => result,
-        None => service.result(&contract, id).await?,
-    };
-    if result.description.is_none() {
+    let unlocking = call.upstream.signed(|service: Arc<Service>| async move {
+        match UnlockedResult::fetch(&service, of, opened).await {
+            Err(OpenError::Service(why)) => Err(why),
+            unlocked => Ok(unlocked.ok()),
+        }
+    });
+    let Some(unlocked) = unlocking.await? else {
         let message =
             format!("The file cannot be verified, because the service did not provide the description of {id}.");
         return Err(Failure::new(502, "ServiceAnswerInvalid", message));
-    }
-    let description = json!(result.description);
-    let opening = openings.add(OpenFile::new(service, contract, result, &key))?;
+    };
+    let description = json!(unlocked.description());
+    let opening = openings.add(OpenFile::new(service, unlocked))?;
     Ok(Reply::value(
         &json!({ "opening": opening, "pieceLength": PIECE, "description": description }),
     ))

@@ -4,7 +4,7 @@
 use std::{io::Read, sync::Arc};
 
 use base64::prelude::*;
-use client::{Names, ResultState, Service};
+use client::{Names, Service};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 use workflows::jobs::{
@@ -139,9 +139,7 @@ async fn output(call: Call) -> EndpointResult {
         output,
         contents,
     } = open(&call, &service).await?;
-    if answer.result.state == ResultState::Pending {
-        service.remember_review(call.param("id"), &answer.result)?;
-    }
+    answer.record_review(&service, call.param("id"))?;
     let content = |path: &str| BASE64_STANDARD.encode(contents.get(path).map_or(&[][..], Vec::as_slice));
     let files = output.readable_files();
     let files = files.map(|(_, file)| json!({ "name": file.name(), "content": content(&file.path) }));
@@ -204,7 +202,7 @@ async fn open(call: &Call, service: &Service) -> Result<OpenedOutput, Failure> {
     let size = answer.job.limits.output_kib;
     if size > MAX_OUTPUT_KIB as u64 {
         let message = format!(
-            "The output has {size} KiB, but the agent reads at most {MAX_OUTPUT_KIB} KiB. Use `cgs result review` or \
+            "The output has {size} KiB, but the agent reads at most {MAX_OUTPUT_KIB} KiB. Use `cgs review` or \
              `cgs result open`."
         );
         return Err(Failure::new(413, "OutputTooLarge", message));

@@ -172,7 +172,7 @@ impl Message<'_> {
             Some(page) if self.notices.is_empty() => text + &format!("\nView {them} here: {page}"),
             Some(page) => text + &format!("\nReview {them} and respond here: {page}"),
             None if self.notices.is_empty() => text + "\nFor details, run: cgs ui",
-            None => text + "\nTo view your inbox, run: cgs inbox",
+            None => text + "\nTo view your inbox, run: cgs status",
         }
     }
 
@@ -485,7 +485,7 @@ mod tests {
     fn chat_lists_first_items_and_mail_lists_all() {
         let one = item("accept contract trial", "ada");
         let text_of_one = "1 new item awaits your decision at a:1:\n• proposal: accept contract trial, by ada\n\
-                       To view your inbox, run: cgs inbox";
+                       To view your inbox, run: cgs status";
         assert_eq!(message(&[notice(&one)]).for_chat(), text_of_one);
         let twelve: Vec<Notice> = (0..12).map(|_| notice(&one)).collect();
         assert!(message(&twelve).for_chat().contains("\n• and 2 more\n"));

@@ -1,6 +1,6 @@
 //! A row in one of the inbox's lists.
 
-use workflows::checklist::Reminder;
+use workflows::tasks::{ListedTask, TaskAction};
 
 use crate::{
     checklist::task_url,
@@ -17,15 +17,18 @@ pub(super) struct InboxRow {
     pub(super) answer_by: Option<i64>,
 }
 
-impl From<&Reminder> for InboxRow {
-    fn from(Reminder { contract, task }: &Reminder) -> Self {
+impl From<&ListedTask> for InboxRow {
+    fn from(ListedTask { contract, task }: &ListedTask) -> Self {
         let text = match contract {
             // A headline can wrap after a name, so keep the colon inside it.
             Some(contract) => format!(
                 "Your turn in {} {}",
                 name(&format!("{contract}:")),
-                escape(task.action.instruction())
+                escape(&task.action.instruction())
             ),
+            None if !matches!(task.action, TaskAction::Join { .. }) => {
+                format!("Your turn: {}", escape(&task.action.instruction()))
+            }
             None => format!(
                 "{} has not joined yet. Check that it has its invitation",
                 name(&task.who)

@@ -10,11 +10,7 @@ use askama::{Template, filters::Safe};
 use client::{ClientError, Names, Service, Write};
 use protocol::tables::CONTRACT_TERMS;
 use serde_json::Value;
-use workflows::{
-    check::{ProposalFinding, check_actions},
-    purpose::Purpose,
-    terms::comparison::pair_up,
-};
+use workflows::{check::ProposalFinding, decisions::ProposalDecision, purpose::Purpose, terms::comparison::pair_up};
 
 use super::details::ProposalDetails;
 use crate::{
@@ -62,14 +58,14 @@ pub(crate) async fn parts(details: &ProposalDetails, visit: &PageContext) -> Res
     let service = visit.service();
     let names = &visit.names;
     let limit = TimeLimit::new();
-    let (earlier, texts, policies, deployments, meaning, risks, warnings) = tokio::join!(
+    let (earlier, texts, policies, deployments, meaning, risks, decision) = tokio::join!(
         previous::parts(details, visit, limit),
         text::load(details, &visit.site, service),
         policies::load(details, service),
         deployments(details, service),
         render_description(details, visit),
         risks(&visit.site, service),
-        warnings(details, service)
+        Box::pin(decision(details, visit))
     );
     let texts = texts?;
     let risks = risks?;
@@ -77,12 +73,10 @@ pub(crate) async fn parts(details: &ProposalDetails, visit: &PageContext) -> Res
     let deployments = deployments?;
     let meaning = meaning?;
     let is_explained = meaning.as_ref().is_some_and(|meaning| meaning.is_complete);
-    let mut parts: Vec<ChangeSection> = meaning
-        .into_iter()
-        .map(|meant| ChangeSection::new(meant.title, "", meant.html))
-        .collect();
+    let decision = decision?;
+    let mut parts: Vec<ChangeSection> = decision.iter().filter_map(removed_terms).collect();
+    parts.extend(meaning.map(|meant| ChangeSection::new(meant.title, "", meant.html)));
     parts.extend(departures(details, service, names).await?);
-    let renewed = renewed_budgets(details, service).await?;
     for text in &texts {
         parts.extend(text.deployment_warning(details.proposal.is_open()));
         // Show the terms first: the parties, the expiry date and who receives results.
@@ -93,7 +87,7 @@ pub(crate) async fn parts(details: &ProposalDetails, visit: &PageContext) -> Res
         parts.extend(terms);
         parts.extend(text.parts(limit));
     }
-    parts.extend(renewed);
+    parts.extend(decision.as_ref().and_then(renewed_budgets));
     parts.extend(extensions(details, &texts, names)?);
     parts.extend(policies.iter().filter_map(|policy| policy.part(&[])));
     parts.extend(policies::without_effect(details, &policies)?);
@@ -107,20 +101,45 @@ pub(crate) async fn parts(details: &ProposalDetails, visit: &PageContext) -> Res
         (parts.is_empty(), is_explained),
         limit,
     )?);
-    parts.extend(warnings?);
+    parts.extend(decision.as_ref().and_then(warnings));
     Ok(parts)
 }
 
-/// Returns a section with warnings about an open proposal's actions, if there are any.
-async fn warnings(details: &ProposalDetails, service: &Service) -> Result<Option<ChangeSection>> {
+/// Describes the decision, unless it has been made.
+async fn decision(details: &ProposalDetails, visit: &PageContext) -> Result<Option<ProposalDecision>> {
     if !details.proposal.is_open() {
         return Ok(None);
     }
-    let findings = check_actions(&details.actions, service).await?;
+    Ok(Some(
+        ProposalDecision::read(&details.actions, visit.service(), &visit.members).await?,
+    ))
+}
+
+/// Returns a section with the provisions that a replacement removes, if there are any.
+fn removed_terms(decision: &ProposalDecision) -> Option<ChangeSection> {
+    let changes = decision
+        .changes
+        .replacements
+        .iter()
+        .flat_map(|replacement| replacement.changes.iter().flatten());
+    let mut items = String::new();
+    for change in changes {
+        items.extend(
+            change
+                .removed
+                .iter()
+                .map(|provision| format!("<li>{}: {}</li>", escape(&change.label), escape(provision))),
+        );
+    }
+    (!items.is_empty()).then(|| ChangeSection::new("No longer applies", "", Safe(format!("<ul>{items}</ul>"))))
+}
+
+/// Returns a section with the warnings about a proposal's actions, if there are any.
+fn warnings(decision: &ProposalDecision) -> Option<ChangeSection> {
     let paragraph =
         |finding: &ProposalFinding| format!("<p class=\"no\">{}</p>", escape(&findings::finding_sentence(finding)));
-    let body: String = findings.iter().map(paragraph).collect();
-    Ok((!body.is_empty()).then(|| ChangeSection::new("Before you sign", "", Safe(body))))
+    let body: String = decision.findings.iter().map(paragraph).collect();
+    (!body.is_empty()).then(|| ChangeSection::new("Before you sign", "", Safe(body)))
 }
 
 /// Records that the viewer has been shown the proposal's full text in these sections.
@@ -171,22 +190,10 @@ async fn departures(details: &ProposalDetails, service: &Service, names: &Names)
 }
 
 /// For a contract that would replace another, describes whether each budget carries over or is reset.
-async fn renewed_budgets(details: &ProposalDetails, service: &Service) -> Result<Option<ChangeSection>> {
-    if !details.proposal.is_open() {
-        return Ok(None);
-    }
-    let mut items = String::new();
-    for action in &details.actions {
-        let terms = action.args.as_ref().and_then(|args| args.pointer("/contract/terms"));
-        let Some(terms) = terms.filter(|_| action.name == "set_contract") else {
-            continue;
-        };
-        for budget in workflows::terms::fetch_renewed_budgets(service, terms).await? {
-            items += &format!("<li>{}</li>", phrase(&budget).0);
-        }
-    }
-    let part = ChangeSection::new("Budgets", "", Safe(format!("<ul>{items}</ul>")));
-    Ok(Some(part).filter(|_| !items.is_empty()))
+fn renewed_budgets(decision: &ProposalDecision) -> Option<ChangeSection> {
+    let budgets = decision.contracts.iter().flat_map(|contract| &contract.renewed_budgets);
+    let items: String = budgets.map(|budget| format!("<li>{}</li>", phrase(budget).0)).collect();
+    (!items.is_empty()).then(|| ChangeSection::new("Budgets", "", Safe(format!("<ul>{items}</ul>"))))
 }
 
 /// Checks the deployments that an open proposal would create.

@@ -80,7 +80,9 @@ impl QuestionRow {
         let result = results.iter().find(|result| result.id == question.id);
         let run = runs::headline_of(view.contract, question);
         let state = match (question.state, result) {
-            (QuestionState::Answered, _) if is_replaced => "Deleted with the contract".into(),
+            (QuestionState::Answered, Some(result)) if is_replaced && result.state == client::ResultState::Pending => {
+                "Ended with the contract".into()
+            }
             // The jobs section has the status of runs, to which neither budgets nor the query engine's deadlines apply.
             _ if run.is_some() => "Job run".into(),
             (QuestionState::Answered, Some(result)) => review_status(view, result, terms),

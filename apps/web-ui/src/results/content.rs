@@ -1,14 +1,13 @@
 //! Opens answers and inline results. The service stores their encrypted content, so the user uploads no file.
 
 use axum::extract::{Path, State};
-use crypto::streaming_aead;
 use workflows::{
     answers::{Answer, ExportFormat, Provenance},
-    results::{is_inline, record_review},
+    results::is_inline,
 };
 
 use super::{
-    open::{BoundedBuffer, fetch_key_and_description, wrong_file_error},
+    open::{BoundedBuffer, unlock, wrong_file_error},
     result_url,
 };
 use crate::{
@@ -28,17 +27,14 @@ pub(super) async fn open(
     Form(EmptyForm {}): Form<EmptyForm>,
 ) -> Result {
     let session = site.session().await?;
-    let (result, key) = fetch_key_and_description(&session, &contract, &id).await?;
+    let unlocked = unlock(&session, &contract, &id).await?;
     let encrypted = session.service().result_content(&contract, &id).await?;
-    let mut content = BoundedBuffer {
-        bytes: Vec::new(),
-        most: result.description.as_ref().map_or(0, |description| description.size),
-    };
-    let read =
-        streaming_aead::decrypt(&key, encrypted.as_slice(), &mut content).map_err(|_| wrong_file_error(&result))?;
-    if !record_review(session.service(), &contract, &result, &read)? {
-        return Err(wrong_file_error(&result));
-    }
+    let mut content = BoundedBuffer::for_result(&unlocked);
+    let verified = unlocked
+        .decrypt(encrypted.as_slice(), &mut content)
+        .map_err(|_| wrong_file_error(unlocked.result()))?;
+    verified.record_review(session.service())?;
+    let result = verified.result;
     if is_inline(&result) {
         return Ok(download(
             "application/octet-stream",

@@ -235,13 +235,14 @@ pub(super) async fn show(
     let view = ContractContext::new(&visit, &contract);
     let shown = load_result(view, &id).await?;
     if shown.result.has_content
+        && shown.result.state != client::ResultState::Approved
         && let Some(next) = visit.service().contract_terms(&contract).await?.replaced_by
     {
         let (headline, advice) = match shown.run {
             Some(_) => ("This output is no longer available.", "Propose the job"),
             None => ("This answer is no longer available.", "Run the query"),
         };
-        let why = format!("It was deleted when {next} replaced the contract. {advice} again there.");
+        let why = format!("It had not been approved when {next} replaced the contract. {advice} again there.");
         return Err(Refusal::new(StatusCode::GONE, headline, why));
     }
     let answers = ReviewPanel::with_options(view, &shown, options)?;

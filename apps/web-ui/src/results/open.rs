@@ -11,13 +11,12 @@ use axum::{
     extract::{Multipart, Path, State, multipart::Field},
 };
 use client::{CleanRoomResult, ResultState};
-use crypto::{
-    Zeroizing,
-    streaming_aead::{self, Plaintext},
-};
 use http::StatusCode;
 use tokio::sync::{Semaphore, SemaphorePermit, mpsc};
-use workflows::{jobs::output::is_run, results::record_review};
+use workflows::{
+    jobs::output::is_run,
+    results::{OpenError, UnlockedResult, VerifiedResult},
+};
 
 use super::size;
 use crate::{
@@ -61,12 +60,9 @@ pub(super) async fn open(
         file.ok_or_else(|| Refusal::invalid("The result could not be opened.", "Choose the encrypted file first."))?;
     let _slot = decryption_permit()?;
     let session = site.session().await?;
-    let (result, key) = fetch_key_and_description(&session, &contract, &id).await?;
-    let (read, content) = decrypt(file, key, &result).await?;
-    if !record_review(session.service(), &contract, &result, &read)? {
-        return Err(wrong_file_error(&result));
-    }
-    let name = result.name.as_deref().unwrap_or(&id);
+    let (verified, content) = decrypt(file, unlock(&session, &contract, &id).await?).await?;
+    verified.record_review(session.service())?;
+    let name = verified.result.name.as_deref().unwrap_or(&id);
     Ok(download("application/octet-stream", attachment(name), content))
 }
 
@@ -87,11 +83,7 @@ pub(super) async fn wait_for_decryption_permit() -> Result<SemaphorePermit<'stat
 }
 
 /// Fetches a result's key, and the description that the decrypted content must match.
-pub(super) async fn fetch_key_and_description(
-    session: &Session,
-    contract: &str,
-    id: &str,
-) -> Result<(CleanRoomResult, Zeroizing<[u8; 32]>)> {
+pub(super) async fn unlock(session: &Session, contract: &str, id: &str) -> Result<UnlockedResult> {
     let service = session.service();
     let result = service.result(contract, id).await?;
     if result.state == ResultState::Rejected {
@@ -101,23 +93,19 @@ pub(super) async fn fetch_key_and_description(
         ));
     }
     let of = contract.to_owned();
-    let opened = result.clone();
-    let key = session
-        .signed(|service| async move { service.result_key(&of, &opened).await })
-        .await?;
-    // Fetch the result again if its description was withheld. A reviewer that is also a recipient can read the
-    // description only after fetching the result's key.
-    let result = if result.description.is_some() {
-        result
-    } else {
-        service.result(contract, id).await?
-    };
-    let Some(description) = &result.description else {
+    let unlocking = session.signed(|service| async move {
+        match UnlockedResult::fetch(&service, &of, &result).await {
+            Err(OpenError::Service(why)) => Err(why),
+            unlocked => Ok(unlocked.ok()),
+        }
+    });
+    let Some(unlocked) = unlocking.await? else {
         let why = "The file cannot be verified, because the service did not provide the result's description.";
         return Err(Refusal::invalid("The result could not be opened.", why));
     };
+    let description = unlocked.description();
     // Decrypting a run's answer shows none of its files, so it must not count as a review.
-    if is_run(&result) {
+    if is_run(unlocked.result()) {
         let why = "This result is the output of a job. Open it on the run's page.";
         return Err(Refusal::invalid("The result could not be opened.", why));
     }
@@ -134,31 +122,18 @@ pub(super) async fn fetch_key_and_description(
             why,
         ));
     }
-    Ok((result, key))
+    Ok(unlocked)
 }
 
 /// Decrypts the file as it is uploaded.
-async fn decrypt(
-    mut file: Field<'_>,
-    key: Zeroizing<[u8; 32]>,
-    result: &CleanRoomResult,
-) -> Result<(Plaintext, Bytes)> {
+async fn decrypt(mut file: Field<'_>, unlocked: UnlockedResult) -> Result<(VerifiedResult, Bytes)> {
     let (sender, receiver) = mpsc::channel(CHUNK_QUEUE_LEN);
-    let length = result.description.as_ref().map_or(0, |description| description.size);
+    let wrong_file = wrong_file_error(unlocked.result());
     let decrypting = tokio::task::spawn_blocking(move || {
-        let mut content = BoundedBuffer {
-            bytes: Vec::new(),
-            most: length,
-        };
-        let read = streaming_aead::decrypt(
-            &key,
-            ChunkReader {
-                receiver,
-                part: Bytes::new(),
-            },
-            &mut content,
-        )?;
-        Ok::<_, io::Error>((read, content.bytes))
+        let mut content = BoundedBuffer::for_result(&unlocked);
+        let part = Bytes::new();
+        let verified = unlocked.decrypt(ChunkReader { receiver, part }, &mut content)?;
+        Ok::<_, OpenError>((verified, content.bytes))
     });
     // Read the whole upload even if decryption has already failed, because browsers show no response until the upload
     // finishes.
@@ -167,8 +142,8 @@ async fn decrypt(
     }
     drop(sender);
     let decrypted = decrypting.await.map_err(|why| decryption_task_error(&why))?;
-    let (read, content) = decrypted.map_err(|_| wrong_file_error(result))?;
-    Ok((read, content.into()))
+    let (verified, content) = decrypted.map_err(|_| wrong_file)?;
+    Ok((verified, content.into()))
 }
 
 pub(super) fn wrong_file_error(result: &CleanRoomResult) -> Refusal {
@@ -228,7 +203,16 @@ impl Read for ChunkReader {
 /// A buffer that rejects content longer than the announced size.
 pub(super) struct BoundedBuffer {
     pub(super) bytes: Vec<u8>,
-    pub(super) most: u64,
+    most: u64,
+}
+
+impl BoundedBuffer {
+    pub(super) fn for_result(unlocked: &UnlockedResult) -> Self {
+        Self {
+            bytes: Vec::new(),
+            most: unlocked.description().size,
+        }
+    }
 }
 
 impl io::Write for BoundedBuffer {

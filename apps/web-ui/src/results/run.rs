@@ -159,9 +159,7 @@ pub(super) async fn open(
     let refusal = |why| Refusal::from_failure(&why, NOT_OPENED).with_next_step(address.clone(), "Back to the run");
     let opened = opening.await.map_err(refusal)?;
     let result = opened.answer.result.clone();
-    if result.state == ResultState::Pending {
-        session.service().remember_review(&contract, &result)?;
-    }
+    opened.answer.record_review(session.service(), &contract)?;
     let bytes = opened.bytes();
     site.opened_outputs().insert_sized(&result, opened, bytes);
     Ok(redirect_to(&address))

@@ -90,7 +90,9 @@ impl NewAnalysis {
         Ok(Some(ProposedAnalysis { proposal, approvers }))
     }
 
-    fn is_in(&self, document: &UserDocument) -> bool {
+    /// Returns whether a document holds exactly this analysis.
+    #[must_use]
+    pub fn is_in(&self, document: &UserDocument) -> bool {
         let stored = Analysis::from_document(&document.data);
         document.contract_id == self.contract && stored.is_some_and(|stored| self.analysis.is_stored_as(&stored))
     }

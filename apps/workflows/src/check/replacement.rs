@@ -1,47 +1,105 @@
-//! Warns of the answers that are lost when a contract is replaced. Their key shares are bound to the contract, whereas
-//! their charges carry over to its next version.
+//! Warns of the answers that are lost when a contract is replaced: those that are not approved yet, and all of them if
+//! the replacement lacks a party (D139). Their charges carry over to the replacement.
 
 use std::collections::BTreeMap;
 
 use client::{Action, CleanRoomResult, Question, QuestionState, ResultState, Service};
-use protocol::jobs::parse_document_id;
+use protocol::{
+    jobs::{ERRORS_LEVEL, parse_document_id},
+    results::LEDGER_LEVEL,
+    terms::Terms,
+};
 use serde_json::Value;
 
 use super::{ProposalFinding, arguments_of, unless_refused};
-use crate::jobs::is_run;
+use crate::{
+    jobs::is_run,
+    tables::{read_terms, replaced_contracts},
+};
+
+// The service reports both features as one format level.
+const _: () = assert!(ERRORS_LEVEL == LEDGER_LEVEL);
 
 /// Maximum number of answers that get a warning of their own.
 const MAX_LISTED: usize = 20;
 
-/// Returns the warnings for the contracts that the actions replace.
+/// Returns the warnings for the contracts that the actions replace, or in which they give a party a new ID.
 pub(crate) async fn check_replacements(actions: &[Action], service: &Service) -> client::Result<Vec<ProposalFinding>> {
-    let contracts = arguments_of(actions, "set_contract");
-    let replaced: Vec<&str> = contracts
-        .filter_map(|args| args.pointer("/contract/terms/replaces").and_then(Value::as_str))
-        .collect();
     let mut findings = Vec::new();
-    for contract in replaced {
-        findings.extend(check_replacement(contract, service).await?);
+    for terms in arguments_of(actions, "set_contract").filter_map(|args| args.pointer("/contract/terms")) {
+        findings.extend(check_replacement(&Terms::from_json_lossy(terms), service).await?);
+    }
+    for extension in arguments_of(actions, "extend_contract") {
+        let (Some(contract), Some(Value::Array(changes))) = (
+            extension.get("contractId").and_then(Value::as_str),
+            extension.get("parties"),
+        ) else {
+            continue;
+        };
+        let mut terms = unless_refused(read_terms(service, contract).await)?.unwrap_or_default();
+        let is_leaving = |party: &String| {
+            changes
+                .iter()
+                .any(|change| change.get("id").is_some_and(|id| id == party))
+        };
+        terms
+            .parties
+            .iter_mut()
+            .for_each(|parties| parties.retain(|party| !is_leaving(party)));
+        findings.extend(unless_refused(check_earlier_contracts(contract, &terms, service).await)?.unwrap_or_default());
     }
     Ok(findings)
 }
 
-/// Returns a warning for each paid answer that replacing `contract` would make unavailable. The answers that nobody can
+/// Warns of the approved results of the contracts that `contract` has replaced, if the `next` terms lack one of their parties.
+async fn check_earlier_contracts(
+    contract: &str,
+    next: &Terms,
+    service: &Service,
+) -> client::Result<Vec<ProposalFinding>> {
+    let mut findings = Vec::new();
+    for earlier in replaced_contracts(service, contract).await? {
+        if next.keeps_parties_of(&read_terms(service, &earlier).await?) {
+            continue;
+        }
+        let results = service.results(&earlier).await?;
+        if results.iter().any(|result| result.state == ResultState::Approved) {
+            findings.push(ProposalFinding::warning(format!(
+                "the approved results of {earlier} cannot be opened once one of its parties is no longer a party. Save them before the parties sign"
+            )));
+        }
+    }
+    Ok(findings)
+}
+
+/// Returns a warning for each paid answer that a contract with these terms would make unavailable. The answers that nobody can
 /// have saved yet come first.
 ///
 /// # Errors
 /// Fails if the service is unreachable or its response is invalid.
-pub async fn check_replacement(contract: &str, service: &Service) -> client::Result<Vec<ProposalFinding>> {
-    let status = unless_refused(service.contract_terms(contract).await)?;
-    if status.is_none_or(|status| status.replaced_by.is_some()) {
+pub async fn check_replacement(terms: &Terms, service: &Service) -> client::Result<Vec<ProposalFinding>> {
+    let Some(contract) = terms.replaces.as_deref() else {
         return Ok(Vec::new());
-    }
+    };
+    let status = unless_refused(service.contract_terms(contract).await)?;
+    let Some(status) = status.filter(|status| status.replaced_by.is_none()) else {
+        return Ok(Vec::new());
+    };
+    // A node of 0.2.0 deletes all answers of a replaced contract.
+    let keeps_approved = terms.keeps_parties_of(&crate::terms::in_force(&status))
+        && unless_refused(service.supports_job_errors().await)? == Some(true);
     let questions = unless_refused(service.questions(contract).await)?.unwrap_or_default();
     let results = unless_refused(service.results(contract).await)?.unwrap_or_default();
-    Ok(warnings(contract, &questions, &results))
+    let earlier = unless_refused(check_earlier_contracts(contract, terms, service).await)?.unwrap_or_default();
+    Ok([warnings(contract, &questions, &results, keeps_approved), earlier].concat())
 }
 
-fn warnings(contract: &str, questions: &[Question], results: &[CleanRoomResult]) -> Vec<ProposalFinding> {
+fn warnings(
+    contract: &str,
+    questions: &[Question],
+    results: &[CleanRoomResult],
+    keeps_approved: bool,
+) -> Vec<ProposalFinding> {
     let reviews: BTreeMap<&str, ResultState> = results
         .iter()
         .map(|result| (result.id.as_str(), result.state))
@@ -49,10 +107,17 @@ fn warnings(contract: &str, questions: &[Question], results: &[CleanRoomResult])
     let mut lost = Vec::new();
     for question in questions {
         let (urgency, advice) = match (question.state, reviews.get(question.id.as_str())) {
+            (QuestionState::Begun, _) if keeps_approved => {
+                (0, "It is still being computed. Wait for it, and review it")
+            }
             (QuestionState::Begun, _) => (0, "It is still being computed. Wait for it, then review and save it"),
+            (QuestionState::Answered, Some(ResultState::Pending)) if keeps_approved => (1, "Review it"),
             (QuestionState::Answered, Some(ResultState::Pending)) => (1, "Review and save it"),
             (QuestionState::Answered, Some(ResultState::Rejected)) => continue,
-            (QuestionState::Answered, _) => (2, "It is approved. Save it"),
+            (QuestionState::Answered, _) if !keeps_approved => (
+                2,
+                "It is approved, but the replacement lacks a party or a node is too old to keep it. Save it",
+            ),
             _ => continue,
         };
         let loss = match parse_document_id(contract, &question.analysis) {
@@ -108,7 +173,8 @@ mod tests {
         });
         let mut questions = reviewed.map(|id| question(id, "Answered")).to_vec();
         questions.extend(["Asked", "Begun", "Failed"].map(|state| question(state, state)));
-        let found = warnings("study", &questions, &results);
+        assert_eq!(warnings("study", &questions, &results, true).len(), 2);
+        let found = warnings("study", &questions, &results, false);
         assert_eq!(found.len(), 3);
         for (finding, id) in found.iter().zip(["Begun", "Pending", "Approved"]) {
             assert!(finding.text.contains(&format!("query {id} ")), "{finding}");
@@ -116,10 +182,10 @@ mod tests {
 
         let mut run = question("r", "Begun");
         run.analysis = "study.train.job-1".into();
-        let [warning] = warnings("study", &[run], &[]).try_into().unwrap();
+        let [warning] = warnings("study", &[run], &[], true).try_into().unwrap();
         assert!(warning.text.contains("run r (job train)") && !warning.text.contains("budget"));
 
-        let many = warnings("study", &vec![question("q", "Begun"); 25], &[]);
+        let many = warnings("study", &vec![question("q", "Begun"); 25], &[], true);
         assert_eq!(many.len(), MAX_LISTED + 1);
         assert!(many[MAX_LISTED].text.starts_with("25 paid answers"));
     }

@@ -1,24 +1,9 @@
-//! Adds what an inbox must say about jobs: outputs of runs, reasons for rejections, and blocked runs.
+//! Adds what an inbox must say about jobs: outputs of runs, and reasons for rejections.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use client::{InboxItem, InboxKind, Service};
-use futures_util::future::join_all;
 use protocol::jobs::parse_document_id;
-
-use super::runs::Run;
-use crate::{checklist::MAX_INBOX_CONTRACTS, recent_contracts::recent_contracts};
-
-/// Returns the blocked runs that `member` has requested in the most recent contracts.
-///
-/// # Errors
-/// Fails if the contracts cannot be listed. A contract that cannot be read is skipped, so that it hides no others.
-pub async fn blocked_runs(service: &Service, member: &str) -> client::Result<Vec<Run>> {
-    let contracts = recent_contracts(service, MAX_INBOX_CONTRACTS).await?;
-    let reading: Vec<_> = contracts.iter().map(|id| Run::list_blocked(service, id)).collect();
-    let runs = join_all(reading).await.into_iter().flatten().flatten();
-    Ok(runs.filter(|run| run.question.by == member).collect())
-}
 
 /// Rewrites the summary of each item that is a run's output, so that it gives the run and its job instead of a file
 /// name. If a request fails, the original summaries remain, because they still identify the results.

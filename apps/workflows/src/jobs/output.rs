@@ -21,12 +21,13 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 use client::{CleanRoomResult, ClientError, Names, Question, Service};
 use crypto::{
     Zeroizing, age,
-    streaming_aead::{self, Decryption, PIECE},
+    streaming_aead::{Decryption, PIECE},
 };
 use protocol::jobs::{Job, OutputStore};
 use serde::{Deserialize, de::DeserializeOwned};
 
 use super::{JobVersion, repetition_note};
+use crate::results::{OpenError, VerifiedResult, record_review};
 use archive::{ArchiveReader, Destination, ReaderKeys};
 pub use archive::{Entry, PrivateContent, PrivateFile, RunOutput};
 pub use readers::{ReaderGroup, describe_reason_readers, readers_after_approval};
@@ -127,17 +128,13 @@ impl RunAnswer {
         let version = version
             .filter(|version| version.digest == question.digest)
             .ok_or_else(|| mismatch(format!("{} is not the job that {id} ran", question.analysis)))?;
-        let encrypted = service.result_content(contract, id).await?;
-        let key = service.result_key(contract, result).await?;
-        // A reviewer that is also a recipient may be able to read the description only after it has obtained the key.
-        let result = match result.description {
-            Some(_) => result.clone(),
-            None => service.result(contract, id).await?,
-        };
-        let mut content = Zeroizing::new(Vec::new());
-        streaming_aead::decrypt(&key, encrypted.as_slice(), &mut *content)
-            .map_err(|_| mismatch("the result's key does not decrypt the answer"))?;
-        let mut answer = Self::verify(&content, result, question, version.definition.job)?;
+        let (verified, content) = VerifiedResult::fetch(service, contract, result)
+            .await
+            .map_err(|why| match why {
+                OpenError::Service(why) => OutputError::Service(why),
+                other => mismatch(other.to_string()),
+            })?;
+        let mut answer = Self::verify(&content, verified.result, question, version.definition.job)?;
         if answer.job.private_outputs.is_empty() {
             return Ok(answer);
         }
@@ -156,6 +153,14 @@ impl RunAnswer {
             keys.extend(service.output_private_key(contract, &public_key).await?);
         }
         Ok(answer.with_keys(caller.id(), keys))
+    }
+
+    /// Records that the member has been given the run's whole output, without which it cannot approve a pending run.
+    ///
+    /// # Errors
+    /// Fails if the record cannot be written.
+    pub fn record_review(&self, service: &Service, contract: &str) -> client::Result<()> {
+        record_review(service, contract, &self.result)
     }
 
     /// Sets the member that reads the archive, and its keys for private outputs.

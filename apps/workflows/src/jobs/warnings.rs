@@ -160,6 +160,40 @@ impl WarningKind {
 }
 
 impl ApprovalFacts {
+    /// Stands for the [general](WarningKind::is_general) warnings where they are not listed.
+    pub const GENERAL_RISK: &str = "A job reads raw rows without noise, and can leak them to its first reviewer or through \
+        its timing, even if you reject the output. Its code and parameters are public for ever.";
+
+    /// Returns the facts without those that only repeat a default, the contract's terms or a warning.
+    #[must_use]
+    pub fn essentials(&self, definition: &JobDefinition) -> Vec<Fact> {
+        let job = &definition.job;
+        let warns = |kind| self.warnings.iter().any(|warning| warning.kind == kind);
+        let machines = self
+            .facts
+            .iter()
+            .filter(|fact| fact.kind == FactKind::Placement)
+            .count();
+        let trusted_hosts = self
+            .warnings
+            .iter()
+            .filter(|warning| warning.kind == WarningKind::TrustedHost)
+            .count();
+        let is_essential = |fact: &&Fact| match fact.kind {
+            FactKind::Environment | FactKind::Packages => {
+                job.environment.is_none() || warns(WarningKind::CustomEnvironment)
+            }
+            FactKind::Limits => job.limits != protocol::jobs::JobLimits::default(),
+            FactKind::Errors => job.errors.is_none(),
+            FactKind::Askers => definition.askers.is_some(),
+            FactKind::Store => !matches!(job.store, protocol::jobs::OutputStore::Service {}),
+            FactKind::Reviewers | FactKind::ReadingOrder => warns(WarningKind::TermsChanged),
+            // Each trusted host has a warning, but any other machine appears only here.
+            FactKind::Placement => machines > trusted_hosts,
+            _ => true,
+        };
+        self.facts.iter().filter(is_essential).cloned().collect()
+    }
     /// Describes a version of a job.
     ///
     /// # Errors

@@ -144,6 +144,29 @@ impl CarryOver {
         Ok(plan)
     }
 
+    /// Like [`Self::read`], but omits the copies that an approver has rejected, which are drafts again.
+    ///
+    /// # Errors
+    /// Fails if a request to the service fails.
+    pub async fn read_undecided(
+        service: &Service,
+        contract: &str,
+        member: &str,
+        accepted: &[&UserDocument],
+    ) -> client::Result<Self> {
+        let mut plan = Self::read(service, contract, member, accepted).await?;
+        let is_draft =
+            |copy: &Option<UserDocument>| copy.as_ref().is_some_and(|copy| copy.state == ContractState::Draft);
+        plan.analyses.retain(|analysis| !is_draft(&analysis.existing));
+        for table in std::mem::take(&mut plan.tables) {
+            let first = protocol::table_documents::document_id(contract, &table.name, 1);
+            if !is_draft(&find_document(service, &first).await?) {
+                plan.tables.push(table);
+            }
+        }
+        Ok(plan)
+    }
+
     /// Reports a job that the member signed, until a job with its name is approved under the new contract. A job's
     /// approval covers one contract's reviewers and recipients, so it is never copied. Returns whether it is a job.
     fn leave_job(&mut self, job: &UserDocument, accepted: &[&UserDocument]) -> bool {
@@ -261,6 +284,14 @@ impl CarryOver {
     /// # Errors
     /// Fails if a request to the service fails, or with 409 `TableNameTaken`.
     pub async fn sign(&self, service: &Service) -> client::Result<()> {
+        self.decide(service, UserBallot::Accepted).await
+    }
+
+    /// Proposes the copies, and votes on each. A rejection tells the other parties not to wait for them.
+    ///
+    /// # Errors
+    /// See [`Self::sign`].
+    pub async fn decide(&self, service: &Service, ballot: UserBallot) -> client::Result<()> {
         for table in &self.tables {
             for version in &table.versions {
                 let copy = NewTable::copy_of(&self.contract, &table.name, &self.member, version);
@@ -272,8 +303,13 @@ impl CarryOver {
                         message: format!("The table {} cannot be carried over. {why}", table.name),
                     });
                 }
-                if let Some(proposal) = copy.propose(progress, service).await? {
-                    copy.accept(&proposal, service).await?;
+                match copy.propose(progress, service).await? {
+                    Some(proposal) if ballot == UserBallot::Rejected => {
+                        service.decide_user_proposal(&proposal, ballot).await?;
+                        break;
+                    }
+                    Some(proposal) => drop(copy.accept(&proposal, service).await?),
+                    None => {}
                 }
             }
         }
@@ -291,7 +327,7 @@ impl CarryOver {
                     write_and_propose(&analysis.document, &draft, service).await?
                 }
             };
-            service.decide_user_proposal(&proposal, UserBallot::Accepted).await?;
+            service.decide_user_proposal(&proposal, ballot).await?;
         }
         Ok(())
     }

@@ -100,15 +100,11 @@ impl PublishedTable {
     /// # Errors
     /// Fails if a request to the service fails.
     pub async fn read_all(service: &Service, contract: &str, terms: &Terms) -> client::Result<Vec<Self>> {
-        let prefix = format!("{contract}.");
-        let mut ids: Vec<String> = service.user_documents(None).await?.into_keys().collect();
-        ids.retain(|id| id.starts_with(&prefix) && protocol::jobs::parse_document_id(contract, id).is_none());
-        let mut documents = Vec::new();
-        for some in ids.chunks(MAX_CONCURRENT_FETCHES) {
-            let reads: Vec<_> = some.iter().map(|id| find_document(service, id)).collect();
-            documents.extend(try_join_all(reads).await?.into_iter().flatten());
-        }
-        Ok(Self::all_in(contract, terms, &documents))
+        Ok(Self::all_in(
+            contract,
+            terms,
+            &contract_documents(service, contract).await?,
+        ))
     }
 
     /// Returns whether the table describes the data set that the member `owner` granted under the name `data`. Clean
@@ -194,6 +190,20 @@ pub fn digest(description: &Value) -> String {
     let mut sorted = description.clone();
     sorted.sort_all_objects();
     hex::encode(crypto::sha256(sorted.to_string().as_bytes()))
+}
+
+/// Fetches the user documents whose IDs start with their contract's, apart from its jobs.
+pub(crate) async fn contract_documents(service: &Service, contract: &str) -> client::Result<Vec<UserDocument>> {
+    let prefix = format!("{contract}.");
+    let mut ids: Vec<String> = service.user_documents(None).await?.into_keys().collect();
+    ids.retain(|id| id.starts_with(&prefix) && protocol::jobs::parse_document_id(contract, id).is_none());
+    let mut documents = Vec::new();
+    for some in ids.chunks(MAX_CONCURRENT_FETCHES) {
+        let reads: Vec<_> = some.iter().map(|id| find_document(service, id)).collect();
+        documents.extend(try_join_all(reads).await?.into_iter().flatten());
+    }
+    documents.retain(|document| document.contract_id == contract);
+    Ok(documents)
 }
 
 /// Fetches the accepted user documents of all contracts.

@@ -322,7 +322,7 @@ fn stored_archive_is_decrypted_and_verified_in_pieces() {
     let archive = parts.archive();
     let encrypt = |key, plain: &[u8]| {
         let mut encrypted = Vec::new();
-        streaming_aead::encrypt(key, plain, &mut encrypted).unwrap();
+        crypto::streaming_aead::encrypt(key, plain, &mut encrypted).unwrap();
         encrypted
     };
     let mut stored = json!({

@@ -1,0 +1,52 @@
+//! Describes an analysis or another user document to its approvers.
+
+use std::collections::BTreeMap;
+
+use client::Service;
+use serde_json::Value;
+use tabular::Table;
+
+use crate::{
+    analyses::cost::{BudgetTotal, amounts_of, describe_charge},
+    answers::{tables_of_analysis, warnings_for_approvers},
+    check::unless_refused,
+};
+
+/// What an approver must know about a document, besides its data.
+#[derive(Debug, Default)]
+pub struct DocumentDecision {
+    /// The descriptions of the tables that an analysis can read, by name.
+    pub tables: BTreeMap<String, Table>,
+    /// What one answer charges. `None` for a document that charges nothing.
+    pub cost: Option<String>,
+    /// Each warning with its label.
+    pub warnings: Vec<(&'static str, String)>,
+}
+
+impl DocumentDecision {
+    /// An approver that cannot read the contract's budgets sees the amounts without a unit.
+    ///
+    /// # Errors
+    /// Fails if a request to the service fails.
+    pub async fn read(service: &Service, contract: &str, data: &Value) -> client::Result<Self> {
+        let amounts = amounts_of(data).filter(|amounts| !amounts.is_empty());
+        let budgets = async {
+            match amounts {
+                Some(_) => unless_refused(service.budgets(contract).await),
+                None => Ok(None),
+            }
+        };
+        let (tables, budgets) = tokio::try_join!(tables_of_analysis(service, contract, data), budgets)?;
+        let privacy_budgets: Vec<&str> = tables.values().map(|table| table.budget.as_str()).collect();
+        let totals = budgets
+            .iter()
+            .flatten()
+            .map(|budget| BudgetTotal::new(budget, &privacy_budgets));
+        let totals: Vec<BudgetTotal> = totals.collect();
+        Ok(Self {
+            cost: amounts.map(|amounts| format!("each answer uses {}", describe_charge(&amounts, &totals))),
+            warnings: warnings_for_approvers(data, &tables).into_iter().collect(),
+            tables,
+        })
+    }
+}

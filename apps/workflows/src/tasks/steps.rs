@@ -1,0 +1,423 @@
+//! The rules that decide whether each step is done, and who must act if it is not.
+
+use attestation::TrustedOperator;
+use client::{ContractState, Names};
+use serde::Serialize;
+
+use super::{
+    progress::Progress,
+    task::{JobTask, QueryTask, Task, TaskAction},
+    votes::OpenVote,
+    workload::is_unattended,
+};
+use crate::{
+    decisions::{CarriedKind, Subject},
+    jobs::{JobSummary, VersionState, list_members, next_reviewers},
+    purpose::Purpose,
+};
+
+#[derive(Debug, Clone, Serialize)]
+pub struct Step {
+    #[serde(rename = "step")]
+    pub kind: StepKind,
+    #[serde(rename = "done")]
+    pub is_done: bool,
+    /// The step's state in words. It can contain names that members chose.
+    pub summary: String,
+    #[serde(skip)]
+    pub(super) tasks: Vec<Task>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub enum StepKind {
+    Members,
+    Text,
+    Policy,
+    Data,
+    CleanRoom,
+    Review,
+}
+
+impl StepKind {
+    #[must_use]
+    pub fn label(self) -> &'static str {
+        match self {
+            Self::Members => "Members",
+            Self::Text => "Text",
+            Self::Policy => "Policy",
+            Self::Data => "Data",
+            Self::CleanRoom => "Clean room",
+            Self::Review => "Review",
+        }
+    }
+
+    fn done(self, summary: impl Into<String>) -> Step {
+        Step {
+            is_done: true,
+            ..self.open(summary, None)
+        }
+    }
+
+    fn open(self, summary: impl Into<String>, tasks: impl IntoIterator<Item = Task>) -> Step {
+        Step {
+            kind: self,
+            is_done: false,
+            summary: summary.into(),
+            tasks: tasks.into_iter().collect(),
+        }
+    }
+}
+
+pub(super) fn evaluate(progress: &Progress, names: &Names) -> Vec<Step> {
+    [members, text, policy, data, clean_room, review]
+        .iter()
+        .map(|step| step(progress, names))
+        .collect()
+}
+
+/// Returns the tasks that can be done now. These are the tasks of the first step that has any, and all those for which
+/// somebody is already waiting.
+pub(super) fn open_tasks(steps: &[Step], progress: &Progress) -> Vec<Task> {
+    let has_requests = !progress.workload.open_runs.is_empty() || !progress.workload.open_queries.is_empty();
+    let mut open: Vec<Task> = Vec::new();
+    for step in steps {
+        let is_first = open.is_empty();
+        let is_awaited =
+            |task: &&Task| task.action.subject().is_some() || (has_requests && step.kind == StepKind::CleanRoom);
+        open.extend(step.tasks.iter().filter(|task| is_first || is_awaited(task)).cloned());
+    }
+    open
+}
+
+/// Returns the reason why the clean rooms receive nothing, and the task that would change this, if there is one.
+pub(super) fn obstacle(progress: &Progress, names: &Names) -> Option<(String, Option<Task>)> {
+    if let Some(refusal) = &progress.refusal {
+        let task = members(progress, names)
+            .tasks
+            .pop()
+            .filter(|_| refusal.code == "PartyMissing");
+        return Some((refusal.message.clone(), task));
+    }
+    if progress.withdrawn_by.is_empty() {
+        return None;
+    }
+    let task = Task::for_each(TaskAction::GiveConsent, &progress.withdrawn_by, names);
+    Some((
+        format!("Suspended by {}. Clean rooms receive nothing.", task.who),
+        Some(task),
+    ))
+}
+
+fn members(progress: &Progress, names: &Names) -> Step {
+    let Some(member) = progress.invited.first().cloned() else {
+        return StepKind::Members.done("Every party has joined");
+    };
+    let task = Task::for_each(TaskAction::Join { member }, &progress.invited, names);
+    StepKind::Members.open(format!("Waiting for {} to join", task.who), Some(task))
+}
+
+fn text(progress: &Progress, names: &Names) -> Step {
+    match &progress.vote {
+        _ if progress.is_accepted => StepKind::Text.done("Accepted"),
+        Some(open) => vote(StepKind::Text, open, progress, names),
+        None => StepKind::Text.open(
+            "Still a draft",
+            Some(Task::for_any_party(TaskAction::ProposeText, &progress.parties)),
+        ),
+    }
+}
+
+fn vote(kind: StepKind, vote: &OpenVote, progress: &Progress, names: &Names) -> Step {
+    let action = vote.action();
+    if vote.missing.is_empty() {
+        return kind.open(
+            "Every party has voted, but the proposal is still open",
+            Some(Task::for_any_party(action, &progress.parties)),
+        );
+    }
+    let task = Task::for_each(action, &vote.missing, names);
+    kind.open(format!("Waiting for {} to vote", task.who), Some(task))
+}
+
+fn policy(progress: &Progress, names: &Names) -> Step {
+    let kind = StepKind::Policy;
+    if progress.policy.is_empty() {
+        return match progress.vote.as_ref().filter(|_| progress.is_accepted) {
+            Some(open) => vote(kind, open, progress, names),
+            None => kind.open(
+                "Not agreed yet",
+                Some(Task::for_any_party(TaskAction::ProposePolicy, &progress.parties)),
+            ),
+        };
+    }
+    match operators(progress).as_slice() {
+        [] => kind.done("Agreed"),
+        operators => kind.done(format!(
+            "Admits a trusted host, where {} can read the data",
+            operators.join(" and ")
+        )),
+    }
+}
+
+fn data(progress: &Progress, names: &Names) -> Step {
+    let owners = &progress.owners;
+    let tables = progress.is_for_queries();
+    let has_purpose = progress.purpose.is_some();
+    let trusted_host = progress.needs_trusted_host();
+    let mut summary = match (owners.is_empty(), tables) {
+        (true, true) => "No table published".to_owned(),
+        (true, false) => "None provided".to_owned(),
+        (false, _) => format!("Provided by {}", list_members(owners, names)),
+    };
+    let mut tasks = Vec::new();
+    let withholding = without(owners, &progress.trusting_owners);
+    // A workload of the parties' own may not need every secret.
+    let needs_every_owner = has_purpose || tables || !progress.has_run();
+    if trusted_host && progress.is_accepted && needs_every_owner && !withholding.is_empty() {
+        let task = Task::for_each(
+            TaskAction::AllowTrustedHost { tables, has_purpose },
+            &withholding,
+            names,
+        );
+        summary = format!("The trusted host cannot receive the data of {}", task.who);
+        tasks.push(task);
+    }
+    let mut present = owners.clone();
+    for ((kind, name), members) in &progress.carry_overs {
+        if *kind == CarriedKind::Table {
+            present.extend(members.iter().cloned());
+            tasks.push(carry_over(*kind, name, members, names));
+        }
+    }
+    let action = match tables {
+        true => TaskAction::PublishTable {
+            trusted_host,
+            has_purpose,
+        },
+        false => TaskAction::ProvideData { trusted_host },
+    };
+    let missing = without(&expected_owners(progress), &present);
+    if !missing.is_empty() {
+        tasks.push(Task::for_each(action, &missing, names));
+    } else if present.is_empty() && (tables || !progress.has_run()) {
+        tasks.push(Task::for_any_party(action, &progress.parties));
+    }
+    match tasks.is_empty() && !owners.is_empty() {
+        true => StepKind::Data.done(summary),
+        false => StepKind::Data.open(summary, tasks),
+    }
+}
+
+/// The terms do not list data owners. Owners normally review the results, so every reviewer is expected to provide data
+/// until a result shows that the contract works with the data that it has.
+fn expected_owners(progress: &Progress) -> Vec<String> {
+    let results = progress.terms.results.as_ref().filter(|_| !progress.has_run());
+    results.map(|terms| terms.reviewers.clone()).unwrap_or_default()
+}
+
+fn carry_over(kind: CarriedKind, name: &str, members: &[String], names: &Names) -> Task {
+    Task::for_each(
+        TaskAction::CarryOver {
+            kind,
+            name: name.to_owned(),
+        },
+        members,
+        names,
+    )
+}
+
+fn clean_room(progress: &Progress, names: &Names) -> Step {
+    let workload = &progress.workload;
+    let has_jobs = !workload.jobs.is_empty() || workload.has_runner_started;
+    let uses_jobs = has_jobs || progress.purpose == Some(Purpose::Jobs);
+    let mut tasks = Vec::new();
+    if progress.is_for_queries() {
+        tasks.extend(query_tasks(progress, names));
+    }
+    if uses_jobs {
+        tasks.extend(job_tasks(progress, names));
+    } else if !progress.is_for_queries() && !progress.has_run() {
+        tasks.push(start(None, progress, names));
+    }
+    for (document, approvers) in &workload.approvals {
+        tasks.push(Task::for_each(
+            TaskAction::Approve {
+                document: document.clone(),
+            },
+            approvers,
+            names,
+        ));
+    }
+    // An analysis that one approver has carried over is already a proposal for the others.
+    let is_proposed = |name: &str| {
+        workload
+            .approvals
+            .iter()
+            .any(|(document, _)| *document == format!("{}.{name}", progress.contract))
+    };
+    let carried = progress
+        .carry_overs
+        .iter()
+        .filter(|((kind, name), _)| *kind != CarriedKind::Table && !is_proposed(name));
+    tasks.extend(carried.map(|((kind, name), members)| carry_over(*kind, name, members, names)));
+    let summary = if progress.has_run() {
+        "Has run"
+    } else if workload.has_runner_started {
+        "A job runner has started, but there is no output yet"
+    } else if progress.has_released_keys {
+        "Has received keys, but submitted no result"
+    } else {
+        "No run yet"
+    };
+    Step {
+        is_done: progress.has_run() && tasks.is_empty(),
+        ..StepKind::CleanRoom.open(summary, tasks)
+    }
+}
+
+fn run_clean_room(jobs: Option<JobTask>, progress: &Progress) -> TaskAction {
+    TaskAction::RunCleanRoom {
+        trusted_host: progress.needs_trusted_host(),
+        answers: progress.is_for_queries() && jobs.is_none(),
+        has_purpose: progress.purpose
+            == Some(if jobs.is_some() {
+                Purpose::Jobs
+            } else {
+                Purpose::Queries
+            }),
+        jobs,
+    }
+}
+
+/// Returns the task of starting a clean room.
+fn start(jobs: Option<JobTask>, progress: &Progress, names: &Names) -> Task {
+    let mut task = Task::for_any_party(run_clean_room(jobs, progress), &progress.parties);
+    if progress.needs_trusted_host() {
+        // The policy identifies an operator only by a name, and the operator does not have to be a member.
+        let operators = operators(progress);
+        task.members
+            .retain(|id| operators.iter().any(|name| name.eq_ignore_ascii_case(names.of(id))));
+        task.who = operators.join(" or ");
+    }
+    task
+}
+
+fn query_tasks(progress: &Progress, names: &Names) -> Vec<Task> {
+    let workload = &progress.workload;
+    let for_any_party = |queries| Task::for_any_party(TaskAction::Query { queries }, &progress.parties);
+    let is_idle = !progress.has_released_keys && !progress.has_run();
+    if is_idle || is_unattended(&workload.open_queries) {
+        return vec![start(None, progress, names)];
+    }
+    if !workload.open_queries.is_empty() {
+        return vec![for_any_party(QueryTask::Follow)];
+    }
+    let is_expected = workload.analyses(ContractState::Proposed).next().is_some()
+        || progress
+            .carry_overs
+            .keys()
+            .any(|(kind, _)| *kind == CarriedKind::Analysis);
+    match workload.analyses(ContractState::Accepted).next() {
+        _ if progress.has_run() => Vec::new(),
+        Some(analysis) => {
+            let name = Subject::Document(analysis.id.clone())
+                .name(Some(&progress.contract))
+                .to_owned();
+            vec![for_any_party(QueryTask::Run { name })]
+        }
+        None if is_expected => Vec::new(),
+        None => vec![for_any_party(QueryTask::Propose)],
+    }
+}
+
+fn job_tasks(progress: &Progress, names: &Names) -> Vec<Task> {
+    let workload = &progress.workload;
+    let for_any_party = |task| Task::for_any_party(run_clean_room(Some(task), progress), &progress.parties);
+    let mut tasks: Vec<Task> = workload
+        .jobs
+        .iter()
+        .filter_map(|job| task_of_job(job, progress, names))
+        .collect();
+    let is_wanted = !progress.has_run() || !tasks.is_empty();
+    if (is_wanted && !workload.has_runner_started) || is_unattended(&workload.open_runs) {
+        tasks.insert(0, start(Some(JobTask::StartRunner), progress, names));
+    } else if workload.open_runs.len() > workload.blocked_runs.len() {
+        tasks.push(for_any_party(JobTask::Follow));
+    }
+    let is_expected = progress.carry_overs.keys().any(|(kind, _)| *kind == CarriedKind::Job);
+    if tasks.is_empty()
+        && workload.open_runs.is_empty()
+        && !is_expected
+        && !progress.has_run()
+        && !progress.is_for_queries()
+    {
+        tasks.push(for_any_party(JobTask::Propose));
+    }
+    tasks
+}
+
+/// An approved job is a task until its first run. Whether to use its further runs is the parties' choice.
+fn task_of_job(job: &JobSummary, progress: &Progress, names: &Names) -> Option<Task> {
+    let action = |task| run_clean_room(Some(task), progress);
+    let name = job.newest.name.clone();
+    if job.newest.state == VersionState::Proposed {
+        let document = job.newest.document.id.clone();
+        return Some(Task::for_each(
+            action(JobTask::Approve { name, document }),
+            &job.newest.awaited,
+            names,
+        ));
+    }
+    let version = job
+        .approved
+        .as_ref()
+        .filter(|version| version.has_runs_ahead() && version.paused_by.is_empty())?;
+    let granted = progress.workload.granted.as_deref();
+    if granted.is_some_and(|granted| version.outdated_note(granted, names).is_some()) {
+        // A later version that was rejected shows that the parties have already considered the job again.
+        let author = std::slice::from_ref(&version.document.proposer_id);
+        return (version.number == job.newest.number)
+            .then(|| Task::for_each(action(JobTask::ProposeAgain { name }), author, names));
+    }
+    let is_requested = progress
+        .workload
+        .open_runs
+        .iter()
+        .any(|run| run.analysis == version.document.id);
+    (version.runs_used == 0 && !is_requested)
+        .then(|| Task::for_any_party(action(JobTask::Run { name }), &progress.parties))
+}
+
+fn review(progress: &Progress, names: &Names) -> Step {
+    let kind = StepKind::Review;
+    let Some(terms) = &progress.terms.results else {
+        return kind.done("Not required by the terms");
+    };
+    let tasks = progress.workload.pending.iter().map(|result| {
+        let action = TaskAction::Review {
+            result: result.id.clone(),
+        };
+        Task::for_each(action, &next_reviewers(terms, result), names)
+    });
+    match (progress.workload.pending.len(), progress.has_run()) {
+        (0, false) => kind.open("No result yet", None),
+        (0, true) => kind.done("Every result has been reviewed"),
+        (1, _) => kind.open("1 result is pending", tasks),
+        (count, _) => kind.open(format!("{count} results are pending"), tasks),
+    }
+}
+
+fn operators(progress: &Progress) -> Vec<String> {
+    let mut names: Vec<String> = TrustedOperator::listed_in(&progress.policy)
+        .into_iter()
+        .map(|operator| operator.name)
+        .collect();
+    names.sort();
+    names.dedup();
+    names
+}
+
+fn without(ids: &[String], excluded: &[String]) -> Vec<String> {
+    ids.iter().filter(|id| !excluded.contains(id)).cloned().collect()
+}

@@ -1,0 +1,215 @@
+//! An action under a contract, and who can take it.
+
+use client::Names;
+use serde::Serialize;
+
+use crate::{
+    decisions::{CarriedKind, Subject},
+    jobs::list_members,
+};
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct Task {
+    #[serde(flatten)]
+    pub action: TaskAction,
+    /// IDs of the members that can act. Empty if the actor is not known to be a member.
+    pub members: Vec<String>,
+    /// The actor in words, such as `ada and birch` or `any party`.
+    pub who: String,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[serde(tag = "action", rename_all = "camelCase", rename_all_fields = "camelCase")]
+pub enum TaskAction {
+    /// `member` is the ID of the first member that has not joined.
+    Join {
+        member: String,
+    },
+    ProposeText,
+    Vote {
+        proposal: String,
+        /// Whether everybody has voted, although the proposal is still open.
+        #[serde(skip)]
+        is_stalled: bool,
+    },
+    ProposePolicy,
+    ProvideData {
+        trusted_host: bool,
+    },
+    PublishTable {
+        #[serde(skip)]
+        trusted_host: bool,
+        /// Whether the contract has a purpose, so that providing data publishes the table.
+        #[serde(skip)]
+        has_purpose: bool,
+    },
+    /// The policy admits only trusted hosts, and the owner has not allowed them to receive its data.
+    AllowTrustedHost {
+        tables: bool,
+        #[serde(skip)]
+        has_purpose: bool,
+    },
+    /// Sign a table, an analysis or a job of a replaced contract again.
+    CarryOver {
+        kind: CarriedKind,
+        name: String,
+    },
+    RunCleanRoom {
+        trusted_host: bool,
+        answers: bool,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        jobs: Option<JobTask>,
+        /// Whether the contract's purpose determines the workload.
+        #[serde(skip)]
+        has_purpose: bool,
+    },
+    Query {
+        queries: QueryTask,
+    },
+    /// Decide on a proposed analysis or another user document.
+    Approve {
+        document: String,
+    },
+    Review {
+        result: String,
+    },
+    GiveConsent,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[serde(tag = "step", rename_all = "camelCase")]
+pub enum JobTask {
+    StartRunner,
+    Propose,
+    /// An input of an approved job has been replaced.
+    ProposeAgain {
+        name: String,
+    },
+    Approve {
+        name: String,
+        document: String,
+    },
+    Run {
+        name: String,
+    },
+    Follow,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[serde(tag = "step", rename_all = "camelCase")]
+pub enum QueryTask {
+    Propose,
+    Run { name: String },
+    Follow,
+}
+
+impl Task {
+    pub(super) fn for_each(action: TaskAction, members: &[String], names: &Names) -> Self {
+        Self {
+            action,
+            members: members.to_vec(),
+            who: list_members(members, names),
+        }
+    }
+
+    pub(super) fn for_any_party(action: TaskAction, parties: &[String]) -> Self {
+        Self {
+            action,
+            members: parties.to_vec(),
+            who: "any party".into(),
+        }
+    }
+
+    #[must_use]
+    pub fn is_for(&self, member: &str) -> bool {
+        self.members.iter().any(|id| id == member)
+    }
+
+    /// Returns whether the collaboration waits for this member to do the task. It does not wait for anybody to watch a
+    /// run, and a member that has withdrawn its consent is not urged to return.
+    #[must_use]
+    pub fn awaits(&self, member: &str) -> bool {
+        let is_optional = matches!(
+            self.action,
+            TaskAction::GiveConsent
+                | TaskAction::Vote { is_stalled: true, .. }
+                | TaskAction::Query {
+                    queries: QueryTask::Follow
+                }
+                | TaskAction::RunCleanRoom {
+                    jobs: Some(JobTask::Follow),
+                    ..
+                }
+        );
+        !is_optional && self.is_for(member)
+    }
+}
+
+impl TaskAction {
+    /// Returns an imperative phrase, in lower case. It can contain names that members chose.
+    #[must_use]
+    pub fn instruction(&self) -> String {
+        let fixed = match self {
+            Self::Join { .. } => "join with an invitation",
+            Self::ProposeText => "read the draft and put it to a vote",
+            Self::Vote { .. } => "read the proposal and vote",
+            Self::ProposePolicy => "propose an attestation policy",
+            Self::ProvideData { trusted_host: false } => "provide data",
+            Self::ProvideData { trusted_host: true } => "provide data that the host's operator may read",
+            Self::PublishTable {
+                trusted_host: true,
+                has_purpose: true,
+            } => "publish a table that the host's operator may read",
+            Self::PublishTable { .. } => "publish a table",
+            Self::AllowTrustedHost { .. } => "decide whether the trusted host's operator may read the data",
+            Self::CarryOver { kind, name } => return format!("decide whether to carry over the {kind} {name}"),
+            Self::RunCleanRoom { jobs: Some(task), .. } => return task.instruction(),
+            Self::RunCleanRoom { .. } => "start the clean room",
+            Self::Query {
+                queries: QueryTask::Propose,
+            } => "propose a query",
+            Self::Query {
+                queries: QueryTask::Run { name },
+            } => return format!("run the approved query {name}"),
+            Self::Query {
+                queries: QueryTask::Follow,
+            } => "check the query's progress",
+            Self::Approve { document } => return format!("read {document}, and approve or reject it"),
+            Self::Review { .. } => "review the result",
+            Self::GiveConsent => "decide whether to give consent again",
+        };
+        fixed.to_owned()
+    }
+
+    /// Returns what the actor must approve or reject, if the task is a decision.
+    #[must_use]
+    pub fn subject(&self) -> Option<Subject> {
+        Some(match self {
+            Self::Vote {
+                proposal,
+                is_stalled: false,
+            } => Subject::Proposal(proposal.clone()),
+            Self::Approve { document }
+            | Self::RunCleanRoom {
+                jobs: Some(JobTask::Approve { document, .. }),
+                ..
+            } => Subject::Document(document.clone()),
+            Self::Review { result } => Subject::Result(result.clone()),
+            Self::CarryOver { kind, name } => Subject::CarryOver(*kind, name.clone()),
+            _ => return None,
+        })
+    }
+}
+
+impl JobTask {
+    fn instruction(&self) -> String {
+        match self {
+            Self::StartRunner => "start the job runner".into(),
+            Self::Propose => "propose a job".into(),
+            Self::ProposeAgain { name } => format!("propose the job {name} again, because an input has been replaced"),
+            Self::Approve { name, .. } => format!("read the job {name}, and approve or reject it"),
+            Self::Run { name } => format!("run the approved job {name}"),
+            Self::Follow => "check the run's progress".into(),
+        }
+    }
+}

@@ -1,0 +1,66 @@
+//! Finds the open proposals, and the members whose votes they lack.
+
+use client::{Action, Member, Names, Service};
+use futures_util::future::try_join_all;
+
+use super::task::{Task, TaskAction};
+use crate::{check::unless_refused, contract_of};
+
+/// Maximum number of open proposals that are examined. The service's inbox lists all those that await the caller.
+pub(super) const MAX_OPEN_PROPOSALS: usize = 32;
+
+#[derive(Debug, Clone)]
+pub(super) struct OpenVote {
+    pub(super) proposal: String,
+    /// The contract of the first action that has one.
+    pub(super) contract: Option<String>,
+    pub(super) missing: Vec<String>,
+}
+
+impl OpenVote {
+    pub(super) async fn read(service: &Service, proposal: String, members: &[Member]) -> client::Result<Self> {
+        let (actions, log) = tokio::try_join!(service.proposal_actions(&proposal), service.proposal_log(&proposal))?;
+        // Any member can propose an action with an invalid contract ID, which must not hide the other tasks.
+        let deciders = unless_refused(service.deciders(&actions).await)?;
+        let counted = members.iter().filter(|member| member.is_counted());
+        let counted = counted.map(|member| member.id.as_str());
+        let mut missing = deciders.map(|deciders| deciders.among(counted)).unwrap_or_default();
+        missing.retain(|id| {
+            !log.iter()
+                .any(|entry| entry.kind == "ballot" && entry.by.as_ref() == Some(id))
+        });
+        Ok(Self {
+            proposal,
+            contract: actions
+                .iter()
+                .find_map(|action: &Action| contract_of(action))
+                .map(str::to_owned),
+            missing: missing.into_iter().collect(),
+        })
+    }
+
+    /// Returns the open proposals that lack the vote of an active member.
+    pub(super) async fn read_all(service: &Service, members: &[Member]) -> client::Result<Vec<Self>> {
+        let open = unless_refused(service.open_proposals().await)?.unwrap_or_default();
+        let reads = open.into_iter().take(MAX_OPEN_PROPOSALS);
+        let reads = reads.map(|proposal| Self::read(service, proposal.id, members));
+        let mut votes = try_join_all(reads.collect::<Vec<_>>()).await?;
+        for vote in &mut votes {
+            vote.missing
+                .retain(|id| members.iter().any(|member| member.id == *id && member.is_active()));
+        }
+        votes.retain(|vote| !vote.missing.is_empty());
+        Ok(votes)
+    }
+
+    pub(super) fn action(&self) -> TaskAction {
+        TaskAction::Vote {
+            proposal: self.proposal.clone(),
+            is_stalled: self.missing.is_empty(),
+        }
+    }
+
+    pub(super) fn task(&self, names: &Names) -> Task {
+        Task::for_each(self.action(), &self.missing, names)
+    }
+}

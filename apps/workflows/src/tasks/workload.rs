@@ -1,0 +1,107 @@
+//! Fetches what is proposed, approved and requested under an accepted contract with reviewed results.
+
+use client::{CleanRoomResult, ContractState, Question, QuestionState, Service, UserDocument};
+use futures_util::future::try_join_all;
+use protocol::{jobs::GrantedInput, terms::Moment};
+
+use crate::{
+    check::unless_refused,
+    jobs::{Catalogue, JobSummary, Run, is_run},
+    tables::contract_documents,
+};
+
+/// Seconds within which an idle clean room starts a query or a run, with a margin for a slow one.
+const START_SECONDS: i64 = 30;
+
+#[derive(Debug, Default)]
+pub(super) struct Workload {
+    /// The contract's user documents, apart from its jobs.
+    pub(super) documents: Vec<UserDocument>,
+    /// The IDs of the proposed `documents`, each with the approvers that have not voted.
+    pub(super) approvals: Vec<(String, Vec<String>)>,
+    pub(super) jobs: Vec<JobSummary>,
+    /// `None` if the caller is not allowed to list the grants.
+    pub(super) granted: Option<Vec<GrantedInput>>,
+    pub(super) has_runner_started: bool,
+    pub(super) open_runs: Vec<Question>,
+    pub(super) open_queries: Vec<Question>,
+    pub(super) blocked_runs: Vec<Run>,
+    pub(super) results: usize,
+    pub(super) pending: Vec<CleanRoomResult>,
+}
+
+impl Workload {
+    pub(super) async fn read(service: &Service, contract: &str) -> client::Result<Self> {
+        let jobs = async { Catalogue::read(service, contract).await?.jobs().await };
+        let (documents, jobs, granted, has_runner_started, open, blocked_runs, newest, pending) = tokio::join!(
+            Box::pin(read_documents(service, contract)),
+            Box::pin(jobs),
+            service.granted_inputs(contract),
+            Box::pin(Run::is_runner_announced(service, contract)),
+            service.open_questions(contract),
+            Box::pin(Run::list_blocked(service, contract)),
+            service.newest_results(contract, 1, None),
+            service.pending_results(contract),
+        );
+        // Not every caller can list everything, and an older service has no jobs or queries.
+        let (documents, approvals) = unless_refused(documents)?.unwrap_or_default();
+        let open = unless_refused(open)?.unwrap_or_default();
+        let (open_runs, open_queries) = open.into_iter().partition(|question| is_run(contract, question));
+        Ok(Self {
+            documents,
+            approvals,
+            jobs: unless_refused(jobs)?.unwrap_or_default(),
+            granted: unless_refused(granted)?,
+            has_runner_started,
+            open_runs,
+            open_queries,
+            blocked_runs: unless_refused(blocked_runs)?.unwrap_or_default(),
+            results: newest?.total,
+            pending: pending?,
+        })
+    }
+
+    /// Reads only the open approvals, for a contract without reviewed results, which can have neither jobs nor queries.
+    pub(super) async fn read_approvals(service: &Service, contract: &str) -> client::Result<Self> {
+        let (_, approvals) = unless_refused(read_documents(service, contract).await)?.unwrap_or_default();
+        Ok(Self {
+            approvals,
+            ..Self::default()
+        })
+    }
+
+    /// Returns the analyses that are in this state.
+    pub(super) fn analyses(&self, state: ContractState) -> impl Iterator<Item = &UserDocument> {
+        let in_state = self.documents.iter().filter(move |document| document.state == state);
+        in_state.filter(|document| document.data.get("analysis").is_some())
+    }
+}
+
+/// Returns whether one of the open questions has waited so long that no clean room seems to be running.
+pub(super) fn is_unattended(open: &[Question]) -> bool {
+    let is_late = |question: &Question| {
+        let asked = Moment::try_from(question.time.clone());
+        question.blocked.is_none() && asked.is_ok_and(|asked| client::now() - asked.0 > START_SECONDS)
+    };
+    open.iter().all(|question| question.state == QuestionState::Asked) && open.iter().any(is_late)
+}
+
+type Approvals = Vec<(String, Vec<String>)>;
+
+async fn read_documents(service: &Service, contract: &str) -> client::Result<(Vec<UserDocument>, Approvals)> {
+    let documents = contract_documents(service, contract).await?;
+    let proposed = documents
+        .iter()
+        .filter(|document| document.state == ContractState::Proposed);
+    let reads = proposed.map(|document| missing_approvers(service, document));
+    let mut approvals = try_join_all(reads.collect::<Vec<_>>()).await?;
+    approvals.retain(|(_, missing)| !missing.is_empty());
+    Ok((documents, approvals))
+}
+
+async fn missing_approvers(service: &Service, document: &UserDocument) -> client::Result<(String, Vec<String>)> {
+    let ballots = service.user_proposal(&document.proposal_id).await?.ballots;
+    let approvers = document.approvers.iter().flatten().map(|approver| approver.id.clone());
+    let missing = approvers.filter(|id| ballots.iter().all(|ballot| ballot.approver_id != *id));
+    Ok((document.id.clone(), missing.collect()))
+}
