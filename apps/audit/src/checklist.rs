@@ -300,7 +300,7 @@ fn unverified_reason(report: &Report) -> Option<String> {
         }
         (Verdict::Agrees, 0) => None,
         (Verdict::Agrees, uncovered) => Some(format!(
-            "{} not covered by a valid service signature. Use a copy from cgs ledger backup",
+            "{} not covered by a valid service signature. Use a copy from cgs service backup",
             pluralise(uncovered, "transaction is", "transactions are")
         )),
     }

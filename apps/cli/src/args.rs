@@ -1,12 +1,11 @@
 use clap::{Parser, Subcommand};
-use toolkit::error;
 
 use crate::{
     commands::{
         analysis, attestation, audit, ca, ca_bundle, completions, consent, consortium, constitution, contract, data,
         demo, deployment, document, event, inbox, invitation, job, join, jwt_issuer, key_release, ledger, log, login,
-        member, node, oidc, option, policy, profile, proposal, question, receipt, reference, result, room, secret,
-        service, signing, software, statement, status, user, user_document,
+        member, node, oidc, option, policy, profile, proposal, query, question, receipt, reference, result, review,
+        room, secret, service, signing, software, statement, status, user, user_document,
     },
     context::Global,
     subcommands::Noun,
@@ -19,7 +18,7 @@ const FOOTER: &str = include_str!("args/footer.txt");
 
 /// Clean Room Governance Service: multi-party contracts and key release for data clean rooms
 #[derive(Debug, Parser)]
-#[command(name = "cgs", version, max_term_width = 100, after_help = FOOTER, after_long_help = error::help(FOOTER))]
+#[command(name = "cgs", version, max_term_width = 100, after_help = FOOTER)]
 pub(crate) struct Cli {
     #[command(flatten)]
     pub(crate) global: Global,
@@ -36,6 +35,7 @@ pub(crate) enum Command {
     Join(join::JoinArgs),
     Login(login::LoginArgs),
     Status(status::StatusArgs),
+    Review(review::ReviewArgs),
     Inbox(inbox::InboxArgs),
     #[cfg(feature = "web")]
     Ui(ui::UiArgs),
@@ -46,10 +46,10 @@ pub(crate) enum Command {
     /// Manage members and their keys, invitations and roles
     #[command(subcommand)]
     Member(Noun<member::MemberCommand>),
-    /// Create, inspect, verify and configure the service
+    /// Create, start, stop, verify, back up and recover the service
     #[command(subcommand)]
     Service(Noun<service::ServiceCommand>),
-    /// Draft, propose and vote on contracts
+    /// Propose, amend and show contracts
     #[command(subcommand)]
     Contract(Noun<contract::ContractCommand>),
     Plan(consortium::plan::PlanArgs),
@@ -64,7 +64,7 @@ pub(crate) enum Command {
     /// Sign, register and withdraw software versions for clean rooms
     #[command(subcommand)]
     Software(Noun<software::SoftwareCommand>),
-    /// Encrypt data and grant clean rooms access to it
+    /// Provide your data to a contract's clean rooms
     #[command(subcommand)]
     Data(Noun<data::DataCommand>),
     /// Describe and publish tables for queries
@@ -83,6 +83,9 @@ pub(crate) enum Command {
     /// List and follow key releases to clean rooms
     #[command(subcommand, alias = "release")]
     KeyRelease(Noun<key_release::ReleaseCommand>),
+    /// Propose and run private queries, whose answers have noise and a budget
+    #[command(subcommand)]
+    Query(Noun<query::QueryCommand>),
     /// Check and propose analyses, written in SQL or in the query language
     #[command(subcommand)]
     Analysis(Noun<analysis::AnalysisCommand>),
@@ -90,10 +93,10 @@ pub(crate) enum Command {
     /// List the queries submitted to clean rooms
     #[command(subcommand)]
     Question(Noun<question::QuestionCommand>),
-    /// Propose, approve and run scripts that read the parties' data
+    /// Propose and run scripts that read the parties' data
     #[command(subcommand)]
     Job(Noun<job::JobCommand>),
-    /// Review clean room results and open approved results
+    /// List, open and verify the results of clean rooms
     #[command(subcommand)]
     Result(Noun<result::ResultCommand>),
     /// Manage the OIDC issuer that provides ID tokens to clean rooms

@@ -1,9 +1,9 @@
 //! Command-line parsing. It accepts common synonyms from other tools, documents the global options only once, and
 //! redacts secrets from error messages.
 
-mod groups;
+mod help;
 
-use std::ffi::OsString;
+use std::{ffi::OsString, io::Write as _};
 
 use clap::{
     Command, CommandFactory as _, FromArgMatches as _,
@@ -24,7 +24,7 @@ const UNLISTED_SYNONYMS: [&str; 9] = [
 const COMMAND_REWRITES: [(&[&str], &[&str]); 5] = [
     (&["whoami"], &["status"]),
     (&["version"], &["--version"]),
-    (&["backup"], &["ledger", "backup"]),
+    (&["backup"], &["service", "backup"]),
     (&["recover"], &["service", "recover"]),
     (&["node", "start"], &["node"]),
 ];
@@ -40,16 +40,16 @@ const VERBS_IN_FRONT: [(&str, &str); 7] = [
 ];
 /// Tips for subcommands that people expect but that do not exist. Each entry holds the parent command (empty at the top
 /// level), the expected subcommands, and the tip.
-const TIPS: [(&str, &[&str], &str); 14] = [
+const TIPS: [(&str, &[&str], &str); 13] = [
     (
         "",
         &["init", "new", "create"],
-        "to create a service, run `cgs service create`; to draft a contract, run `cgs contract create`",
+        "to create a service, run `cgs service create`; to propose a contract, run `cgs contract propose`",
     ),
     (
         "",
         &["vote", "approve", "accept", "reject"],
-        "to vote on a proposal, run `cgs proposal vote`",
+        "to vote on a proposal, run `cgs review`",
     ),
     ("", &["propose"], "to propose a contract, run `cgs contract propose`"),
     (
@@ -62,10 +62,9 @@ const TIPS: [(&str, &[&str], &str); 14] = [
     (
         "",
         &["verify"],
-        "did you mean `cgs service verify`, `cgs ledger verify` or `cgs receipt verify`?",
+        "did you mean `cgs service verify`, `cgs result verify` or `cgs ledger verify`?",
     ),
     ("", &["logout"], "to remove a stored profile, run `cgs profile remove`"),
-    ("", &["query"], "to run an approved analysis, run `cgs ask`"),
     (
         "consent",
         &["revoke", "remove", "rm", "delete", "disable", "deny"],
@@ -79,12 +78,12 @@ const TIPS: [(&str, &[&str], &str); 14] = [
     (
         "contract",
         &["approve", "accept", "reject", "sign"],
-        "to vote on a contract, run `cgs contract vote`",
+        "to vote on a contract, run `cgs review`",
     ),
     (
         "proposal",
         &["approve", "accept", "reject", "sign"],
-        "to vote on a proposal, run `cgs proposal vote`",
+        "to vote on a proposal, run `cgs review`",
     ),
     (
         "secret",
@@ -101,6 +100,7 @@ pub(crate) fn parse() -> Cli {
     let typed: Vec<OsString> = std::env::args_os().collect();
     let root = command();
     let words = translate(typed.clone(), &root);
+    print_further_help(&words);
     let parsed = root.try_get_matches_from(&words);
     match parsed.and_then(|matches| Cli::from_arg_matches(&matches).map_err(|error| error.format(&mut command()))) {
         Ok(cli) => cli,
@@ -108,13 +108,32 @@ pub(crate) fn parse() -> Cli {
     }
 }
 
+/// Prints a help topic or a command's complete help and exits, if the arguments ask for one.
+fn print_further_help(words: &[OsString]) {
+    if let Some([first, name]) = words.get(command_position(words)..)
+        && first == "help"
+        && let Some(text) = name.to_str().and_then(|name| help::topic(name, Cli::command))
+    {
+        // A reader that has closed the pipe has all that it needs.
+        let _ = write!(std::io::stdout(), "{text}");
+        std::process::exit(0)
+    }
+    let mut options = words.iter().take_while(|word| *word != "--");
+    if let Some(at) = options.position(|word| word == "--help-all") {
+        let asking = words.iter().take(at).cloned().chain(["--help".into()]);
+        if let Err(help) = Cli::command().try_get_matches_from(asking) {
+            exit(help, words)
+        }
+    }
+}
+
 /// Returns the command-line definition used for parsing: [`Cli`] plus hidden synonyms and shortened help.
 pub(crate) fn command() -> Command {
     let root = Cli::command().mut_arg("output", |output| output.short('o'));
     let global = global_arguments(&root);
-    let template = groups::help_template(&root);
+    let template = help::template(&root);
     root.help_template(template)
-        .mut_subcommands(|noun| refine(noun, &global))
+        .mut_subcommands(|noun| refine(noun, "", &global))
 }
 
 /// Returns the index of the first argument after the global options.
@@ -277,7 +296,7 @@ mod tests {
     fn noun_subcommands_are_defined_lazily() {
         assert!(!command().find_subcommand("member").unwrap().has_subcommands());
         let help = parsed("member --help").unwrap_err();
-        assert!(help.starts_with("Manage members") && help.contains("keygen"), "{help}");
+        assert!(help.starts_with("Manage members") && help.contains("invite"), "{help}");
     }
 
     #[test]
@@ -319,7 +338,7 @@ mod tests {
             ("secret set trial key", "secret put"),
             ("whoami", "status"),
             ("--profile ada whoami", "status"),
-            ("backup copy", "ledger backup"),
+            ("backup copy", "service backup"),
             ("recover x", "service recover"),
             ("node start", "node"),
             ("node start --config x.json", "node"),

@@ -26,7 +26,7 @@ const PIN_TIMEOUT: Duration = Duration::from_secs(2);
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Global options")]
 pub(crate) struct Global {
-    /// Profile to use [default: the most recently selected profile]
+    /// Profile to use [default: the last one selected]
     #[arg(long, global = true, env = unless_empty("CGS_PROFILE"), value_name = "NAME")]
     pub(crate) profile: Option<String>,
     /// Directory in which profiles are stored [default: $XDG_CONFIG_HOME/cgs or ~/.config/cgs]
@@ -119,6 +119,14 @@ impl Context {
         }
     }
 
+    /// Like [`Self::for_step`], for a step that prints text even if this command prints JSON.
+    pub(crate) fn for_text(&self, profile: &str, results: Results) -> Self {
+        Self {
+            output: Printer::new(Format::Table),
+            ..self.for_step(profile, results)
+        }
+    }
+
     pub(crate) fn profiles(&self) -> Result<&Profiles> {
         let nowhere = || {
             CliError::usage("cannot locate the profile directory. Set XDG_CONFIG_HOME or HOME, or pass --profile-dir")
@@ -196,13 +204,6 @@ impl Context {
     /// Formats a suggested follow-up command that selects the same profile.
     pub(crate) fn command(&self, words: &str) -> String {
         self.reporter.command(words)
-    }
-
-    /// Formats the commands to accept and to reject, one per line. `words` is the vote command for the proposal or
-    /// contract.
-    pub(crate) fn votes(&self, words: &str) -> String {
-        let vote = self.command(words);
-        format!("{vote} --accept\n  or: {vote} --reject")
     }
 
     /// Adds the profile options to the follow-up commands in `text`. See [`FollowUp::complete`].
@@ -406,7 +407,7 @@ impl Context {
         }
     }
 
-    /// After a change, prints who made it and on which service.
+    /// After a change, prints who made it and on which service, unless the only profile is named after its member.
     async fn report_author(&self, session: &Session) -> Result {
         let connection = session.service.connection();
         if self.output.is_json() || self.results != Results::Printed || !connection.has_written() {
@@ -425,6 +426,9 @@ impl Context {
         names.expire();
         if names != before {
             names.save(profiles, name);
+        }
+        if who == *name && profiles.names()?.len() == 1 {
+            return Ok(());
         }
         let profile = if who == *name {
             String::new()

@@ -3,7 +3,8 @@
 //!
 //! A command passes through these modules, which is also a good order in which to read them:
 //!
-//! 1. [`args`] defines a [`Command`] variant for each command group. [`command_line`] parses the arguments.
+//! 1. [`args`] defines a [`Command`] variant for each command group. [`command_line`] parses the arguments, and
+//!    [`tree`] says which commands the help shows.
 //! 2. `run`, below, dispatches to the group's module, such as [`commands::contract`]. That module's doc comments are
 //!    the help text for its commands.
 //! 3. [`context`] opens the profile and connects to its service as a [`context::Session`].
@@ -32,6 +33,7 @@ mod subcommands;
 mod support;
 #[cfg(test)]
 mod testing;
+mod tree;
 
 use std::process::ExitCode;
 
@@ -117,6 +119,7 @@ async fn run_online(command: Command, context: &Context) -> Result {
         Command::Join(args) => Box::pin(commands::join::run(&args, context)).await,
         Command::Login(args) => commands::login::run(&args, context).await,
         Command::Status(args) => commands::status::run(&args, context).await,
+        Command::Review(args) => commands::review::run(&args, context).await,
         Command::Inbox(args) => commands::inbox::run(&args, context).await,
         #[cfg(feature = "web")]
         Command::Ui(args) => commands::ui::run(&args, context).await,
@@ -141,6 +144,7 @@ async fn run_online(command: Command, context: &Context) -> Result {
         Command::Event(verb) => commands::event::run(&verb, context).await,
         Command::KeyRelease(verb) => commands::key_release::run(&verb, context).await,
         Command::Analysis(verb) => commands::analysis::run(&verb, context).await,
+        Command::Query(verb) => commands::query::run(&verb, context).await,
         Command::Ask(args) => commands::question::ask(&args, context).await,
         Command::Question(verb) => commands::question::run(&verb, context).await,
         Command::Job(verb) => commands::job::run(&verb, context).await,

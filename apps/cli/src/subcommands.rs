@@ -1,13 +1,18 @@
-//! Defines subcommands lazily, and adds their hidden synonyms and global options.
+//! Defines subcommands lazily, adds their hidden synonyms and global options, and shortens their help.
 
 use std::ops::Deref;
 
 use clap::{Arg, ArgMatches, Command, FromArgMatches, Subcommand, builder::Resettable};
 
+use crate::tree;
+
 /// Footer of the help for every command except `cgs` itself.
 pub(crate) const GLOBAL_OPTIONS: &str = "\
 Global options: --profile NAME, --profile-dir DIR, --output json, --verbose, --accept-rollback
-Run `cgs --help` for details and a list of exit codes.";
+Run `cgs --help` for details, and `cgs help exit-codes` for the exit codes.";
+
+/// Precedes the footer of a help that leaves something out.
+const MORE: &str = "For the specialist options and subcommands, pass --help-all.";
 
 /// Hidden aliases that match the subcommand names of other tools. An alias is not added where a real subcommand already
 /// has that name.
@@ -74,7 +79,12 @@ fn define<V: Subcommand>(noun: Command) -> Command {
     // If `refine` was applied to this command, apply it to the newly defined subcommands too. The help footer shows
     // this, because `refine` sets it. The manual uses the unrefined definition, with all options and no synonyms.
     let is_refined = noun.get_after_help().is_some();
-    if is_refined { refine_subcommands(noun) } else { noun }
+    let path = noun.get_name().to_owned();
+    if is_refined {
+        refine_subcommands(noun, &path)
+    } else {
+        noun
+    }
 }
 
 pub(crate) fn global_arguments(command: &Command) -> Vec<Arg> {
@@ -82,12 +92,17 @@ pub(crate) fn global_arguments(command: &Command) -> Vec<Arg> {
     arguments.filter(|argument| argument.is_global_set()).cloned().collect()
 }
 
-pub(crate) fn refine(command: Command, global: &[Arg]) -> Command {
+/// `parent` is the path of the command's parent, which is empty at the top level.
+pub(crate) fn refine(command: Command, parent: &str, global: &[Arg]) -> Command {
+    let path = format!("{parent} {}", command.get_name());
+    let path = path.trim_start();
+    let is_specialist = |name: &str| tree::shown_options(path).is_some_and(|shown| !shown.contains(&name));
     let has_own = command
         .get_arguments()
         .any(|argument| argument.get_short() == Some('o'));
     let command = command.mut_args(|argument| match argument.get_long() {
         Some("count") => argument.alias("limit"),
+        Some(name) if is_specialist(name) => argument.hide(true),
         _ => argument,
     });
     let global_here = global.iter().cloned().map(|argument| {
@@ -98,10 +113,15 @@ pub(crate) fn refine(command: Command, global: &[Arg]) -> Command {
             argument
         }
     });
-    refine_subcommands(command.args(global_here)).after_help(GLOBAL_OPTIONS)
+    let more = if tree::has_more(path) {
+        format!("{MORE}\n")
+    } else {
+        String::new()
+    };
+    refine_subcommands(command.args(global_here), path).after_help(more + GLOBAL_OPTIONS)
 }
 
-fn refine_subcommands(command: Command) -> Command {
+fn refine_subcommands(command: Command, path: &str) -> Command {
     let global = global_arguments(&command);
     let mut taken: Vec<String> = command
         .get_subcommands()
@@ -115,6 +135,7 @@ fn refine_subcommands(command: Command) -> Command {
         let is_free = |word: &&str| !taken.iter().any(|name| name == word);
         let free: Vec<&'static str> = known.iter().copied().filter(is_free).collect();
         taken.extend(free.iter().map(|word| (*word).to_owned()));
-        refine(inner.aliases(free), &global)
+        let is_hidden = inner.is_hide_set() || !tree::lists_verb(path, inner.get_name());
+        refine(inner.aliases(free).hide(is_hidden), path, &global)
     })
 }

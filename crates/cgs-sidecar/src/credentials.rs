@@ -1,6 +1,6 @@
 //! Selects the evidence with which a clean room attests.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use attestation::statement::{MAX_STATEMENTS, Statement};
 use cli_support::{argument, error::Result, statement, usage};
@@ -43,13 +43,22 @@ pub struct EvidenceArgs {
 impl EvidenceArgs {
     /// Returns credentials with the selected evidence, which by default comes from this machine's hardware.
     pub fn credentials(&self) -> Result<Credentials> {
+        self.select(None)
+    }
+
+    /// Like [`Self::credentials`], but uses this operator key unless the options select other evidence.
+    pub fn credentials_or_trusted_host(&self, key: &Path) -> Result<Credentials> {
+        self.select(Some(key))
+    }
+
+    fn select(&self, default_key: Option<&Path>) -> Result<Credentials> {
         let in_directory = |directory: &PathBuf| directory.join("encryption/attestation.json");
         let canned = self.attestation_report.clone();
         let canned = canned.or_else(|| self.insecure_virtual_dir.as_ref().map(in_directory));
         self.complete(|| match (&self.trusted_host_key, canned) {
             (Some(key), _) => Credentials::trusted_host(key),
             (None, Some(file)) => Credentials::canned(&file),
-            (None, None) => self.machine.credentials(),
+            (None, None) => default_key.map_or_else(|| self.machine.credentials(), Credentials::trusted_host),
         })
     }
 

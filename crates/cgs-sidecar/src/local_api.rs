@@ -14,7 +14,7 @@ use crate::{machine, unless_empty};
 const BACKLOG: u32 = 1024;
 
 /// Options for what the sidecar provides to its workloads.
-#[derive(Debug, clap::Args)]
+#[derive(Debug, Clone, clap::Args)]
 #[command(mut_args(unless_empty))]
 pub struct LocalApiArgs {
     #[command(flatten)]

@@ -60,7 +60,7 @@ fn advice_for_code(code: &str) -> &'static str {
 
 fn advice_for_cause(cause: RefusalCause) -> &'static str {
     match cause {
-        RefusalCause::NobodyReviews => "To propose a reviewer, run `cgs contract extend` with --first-reviewer.",
+        RefusalCause::NobodyReviews => "To propose a reviewer, run `cgs contract amend` with --first-reviewer.",
         RefusalCause::NodeStopping => {
             "The node is shutting down. When it is running again, check whether the request took effect."
         }

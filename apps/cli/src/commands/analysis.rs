@@ -1,18 +1,18 @@
-//! `cgs analysis`: checks and proposes queries for the query engine.
+//! Checks and proposes queries for the query engine.
 
 mod check;
-mod options;
+pub(crate) mod options;
 pub(crate) mod review;
 mod text;
 
-use client::ContractState;
+use client::{ContractState, UserBallot};
 use serde_json::json;
 use toolkit::{
     error::{CliError, Result},
     files,
     members::MemberDirectory,
 };
-use workflows::{analyses::NewAnalysis, jobs::list_members};
+use workflows::{analyses::NewAnalysis, decisions::DocumentDecision, jobs::list_members};
 
 use crate::context::{Context, Session};
 use check::CheckedAnalysis;
@@ -35,30 +35,71 @@ pub(crate) enum AnalysisCommand {
     Check(AnalysisArgs),
     /// Check a query and propose it to the owners of its privacy budgets
     ///
-    /// SQL is not stored: the approvers sign its translation into the query language. Proposing an
-    /// analysis does not approve it, even if you are one of its approvers.
+    /// SQL is not stored: the approvers sign its translation into the query language.
     ///
     ///   cgs analysis propose study wards.sql --title "Patients by ward" --parameter youngest=18..70
     #[command(verbatim_doc_comment)]
-    Propose(AnalysisArgs),
+    Propose(ProposeArgs),
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct ProposeArgs {
+    #[command(flatten)]
+    query: AnalysisArgs,
+    /// Also approve the query, if it charges your budget
+    #[arg(long)]
+    vote: bool,
 }
 
 pub(crate) async fn run(verb: &AnalysisCommand, context: &Context) -> Result {
+    match verb {
+        AnalysisCommand::Check(args) => check(args, context).await,
+        AnalysisCommand::Propose(args) => propose(args, context).await,
+    }
+}
+
+pub(crate) async fn check(args: &AnalysisArgs, context: &Context) -> Result {
     context
-        .online(async |session| match verb {
-            AnalysisCommand::Check(args) => {
-                let checked = CheckedAnalysis::new(args, "check", session, context).await?;
-                let next = args.command("propose", context);
-                context.show(&checked.to_json(), || {
-                    format!("{}\n{}\n\nnext: {next}", checked.describe(), checked.describe_preview())
-                })
-            }
-            AnalysisCommand::Propose(args) => propose(args, session, context).await,
+        .online(async |session| {
+            let checked = CheckedAnalysis::new(args, "try", session, context).await?;
+            let next = args.command("propose", context);
+            context.show(&checked.to_json(), || {
+                format!("{}\n{}\n\nnext: {next}", checked.describe(), checked.describe_preview())
+            })
         })
         .await
 }
 
-async fn propose(args: &AnalysisArgs, session: &Session, context: &Context) -> Result {
+pub(crate) async fn propose(args: &ProposeArgs, context: &Context) -> Result {
+    context
+        .online(async |session| submit(&args.query, args.vote, session, context).await)
+        .await
+}
+
+/// Approves the caller's own analysis, if that waits for the caller. Returns its state.
+async fn approve(new: &NewAnalysis, session: &Session, context: &Context) -> Result<ContractState> {
+    let document = session.user_document(&new.id).await?;
+    if !new.is_in(&document) {
+        return Err(CliError::Conflict(format!(
+            "nothing was signed, because another party has changed {}",
+            new.id
+        )));
+    }
+    let mut approvers = document.approvers.iter().flatten();
+    if document.state != ContractState::Proposed || !approvers.any(|approver| session.me() == Some(&approver.id)) {
+        return Ok(document.state);
+    }
+    for (label, warning) in DocumentDecision::read(session, &document.contract_id, &document.data)
+        .await?
+        .warnings
+    {
+        context.note(format!("{label}: {warning}"));
+    }
+    session.decide_user_document(&document, UserBallot::Accepted).await?;
+    Ok(session.user_document(&new.id).await?.state)
+}
+
+async fn submit(args: &AnalysisArgs, votes: bool, session: &Session, context: &Context) -> Result {
     let contract = &args.contract;
     let name = args.name()?;
     let id = format!("{contract}.{name}");
@@ -84,15 +125,17 @@ async fn propose(args: &AnalysisArgs, session: &Session, context: &Context) -> R
         .keys()
         .flat_map(|name| [" ", name, "=VALUE"])
         .collect();
-    let ask = context.command(&format!("ask {contract} {name}{values} --wait"));
-    let (state, next) = if new.state == Some(ContractState::Accepted) {
-        (ContractState::Accepted, ask)
-    } else {
-        let vote = format!("cgs user-document show {id}\n  cgs user-document vote {id} --accept");
-        (
-            ContractState::Proposed,
-            format!("each approver reads the analysis and votes:\n  {vote}\nthen: {ask}"),
-        )
+    let run = context.command(&format!("query run {contract} {name}{values} --review"));
+    let state = match votes {
+        true => approve(&new, session, context).await?,
+        false => new
+            .state
+            .filter(|state| *state == ContractState::Accepted)
+            .unwrap_or(ContractState::Proposed),
+    };
+    let next = match state {
+        ContractState::Accepted => run,
+        _ => format!("each approver reads the query and decides: cgs review {contract} {name}\nthen: {run}"),
     };
     let mut value = checked.to_json();
     files::extend(

@@ -84,7 +84,7 @@ pub(crate) enum AuditCommand {
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
 pub(crate) struct ReportArgs {
-    /// The ledger directory, or a backup created by `cgs ledger backup` [default: download the ledger]
+    /// The ledger directory, or a backup created by `cgs service backup` [default: download the ledger]
     dir: Option<PathBuf>,
     /// The service certificate (PEM). Obtain it from a trusted source, separately from the ledger [default: the
     /// certificate in your profile]

@@ -109,9 +109,11 @@ impl NameKind {
             (_, "profile") | (["profile", _] | ["login"], "name") => Some(Self::Profiles),
             (["contract", ..], "id") | (_, "contract" | "replaces") => Some(Self::Contracts),
             (["proposal", ..], "id") | (_, "proposal") => Some(Self::Proposals),
-            (_, "who" | "party" | "parties" | "reviewer" | "reviewers" | "recipient" | "recipients" | "first") => {
-                Some(Self::Members)
-            }
+            (
+                _,
+                "who" | "party" | "parties" | "reviewer" | "reviewers" | "recipient" | "recipients" | "first"
+                | "owners" | "node_hosts",
+            ) => Some(Self::Members),
             _ => None,
         }
     }

@@ -1,6 +1,8 @@
 //! `cgs contract`, which drafts, proposes and votes on contracts.
 
+mod amend;
 mod evidence;
+mod preset;
 mod read;
 mod vote;
 mod write;
@@ -145,7 +147,8 @@ pub(crate) enum ContractCommand {
         #[arg(long, value_name = "DIR")]
         to: PathBuf,
     },
-    Propose(ProposeArgs),
+    Propose(Box<ProposeArgs>),
+    Amend(amend::AmendArgs),
     Vote(vote::VoteArgs),
     Extend(ExtendArgs),
     Diff(DiffArgs),
@@ -187,8 +190,9 @@ impl From<ListedState> for ContractState {
 ///   cgs contract create trial --file trial.json --party ada --party birch --until 2027-06-30 \
 ///       --limit "secret data-key: 20" --limit "tokens: 1 an hour" \
 ///       --budget "privacy of vitals-2025: 8; warning at 80%; only approved analyses"
-///   cgs contract create trial-2 --file trial.json --replaces trial --party ada --party birch \
-///       --until 2028-06-30      # repeat every term that you want to keep
+///
+/// To change an accepted contract, see `cgs contract amend`. With --replaces, every term that you do not
+/// repeat is lost.
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
 pub(crate) struct CreateArgs {
@@ -269,6 +273,7 @@ pub(crate) async fn run(verb: &ContractCommand, context: &Context) -> Result {
                 ContractCommand::Spending { id } => read::spending(id, session, context).await,
                 ContractCommand::Evidence { id, to } => evidence::save(id, to, session, context).await,
                 ContractCommand::Propose(args) => write::propose(args, session, context).await,
+                ContractCommand::Amend(args) => amend::run(args, session, context).await,
                 ContractCommand::Vote(args) => vote::run(args, session, context).await,
                 ContractCommand::Extend(args) => write::extend(args, session, context).await,
             }

@@ -1,4 +1,5 @@
-use client::{Inbox, InboxItem, InboxKind};
+use client::{Inbox, InboxItem, InboxKind, Names, with_shared_reads};
+use crypto::shell_word;
 use serde_json::{Value, json};
 use toolkit::{
     error::Result,
@@ -7,12 +8,14 @@ use toolkit::{
 };
 use workflows::{
     check::{Severity, check_actions},
+    decisions::{ProposalChanges, Subject},
     jobs::describe_runs,
+    tasks::is_notice,
 };
 
 use crate::{
     context::{Context, Session},
-    support::{next_steps, voting::KeyFacts},
+    support::{next_steps, voting},
 };
 
 /// List proposals, results and other items that need your attention
@@ -32,10 +35,23 @@ pub(crate) struct InboxArgs {}
 pub(crate) async fn run(_: &InboxArgs, context: &Context) -> Result {
     context
         .online(async |session| {
-            let mut inbox = session.inbox().await?;
-            describe_runs(session, &mut inbox.items).await;
+            let reading = async {
+                tokio::join!(
+                    Box::pin(read(session)),
+                    Box::pin(next_steps::agenda(session, context)),
+                    session.members()
+                )
+            };
+            let (inbox, agenda, members) = with_shared_reads(reading).await;
+            let inbox = inbox?;
             let value: Vec<Value> = inbox.items.iter().map(|item| item_json(item, context)).collect();
-            let reminders = next_steps::reminders(session, context).await;
+            let reminders = next_steps::reminders(
+                &agenda,
+                &inbox,
+                &Names::new(&members.unwrap_or_default()),
+                session,
+                context,
+            );
             context.show(&value, || match inbox.items.as_slice() {
                 [] if reminders.is_empty() => "your inbox is empty".into(),
                 _ => text(&inbox, usize::MAX, context) + &reminders,
@@ -48,6 +64,13 @@ pub(crate) async fn run(_: &InboxArgs, context: &Context) -> Result {
         .await
 }
 
+/// Reads the caller's inbox, in which a run is described by its job.
+pub(crate) async fn read(session: &Session) -> client::Result<Inbox> {
+    let mut inbox = session.inbox().await?;
+    describe_runs(session, &mut inbox.items).await;
+    Ok(inbox)
+}
+
 /// Prints notes and warnings about an inbox item's effects that its summary does not mention.
 async fn warn_about(item: &InboxItem, session: &Session, context: &Context) -> Result {
     if item.kind == InboxKind::ServiceCertificate {
@@ -57,7 +80,7 @@ async fn warn_about(item: &InboxItem, session: &Session, context: &Context) -> R
         return Ok(());
     }
     let actions = session.proposal_actions(&item.id).await?;
-    for summary in KeyFacts::fetch(&actions, session).await?.summaries() {
+    for summary in voting::summarise_changes(&ProposalChanges::read(&actions, session).await?) {
         context.note(format!("note: proposal {}: {summary}", short(&item.id)));
     }
     let findings = check_actions(&actions, session).await?;
@@ -79,16 +102,13 @@ pub(crate) fn item_json(item: &InboxItem, context: &Context) -> Value {
     value
 }
 
-/// Formats up to `most` inbox items with their suggested commands, newest first.
+/// Formats up to `most` inbox items with their suggested commands, newest first. Notices come last.
 pub(crate) fn text(inbox: &Inbox, most: usize, context: &Context) -> String {
-    let mut text: String = inbox
-        .items
-        .iter()
-        .take(most)
-        .map(|item| describe(item, context))
-        .collect();
+    let mut items: Vec<&InboxItem> = inbox.items.iter().collect();
+    items.sort_by_key(|item| is_notice(item));
+    let mut text: String = items.iter().take(most).map(|item| describe(item, context)).collect();
     if let Some(more) = inbox.items.len().checked_sub(most).filter(|more| *more > 0) {
-        text += &format!("and {more} more: {}\n", context.command("inbox"));
+        text += &format!("and {more} more: {}\n", context.command("status --verbose"));
     }
     text
 }
@@ -158,7 +178,7 @@ fn describe(item: &InboxItem, context: &Context) -> String {
         .map(|since| format!(", {}", format_minute(since)))
         .unwrap_or_default();
     let head = format!("{task}{subject}{of}{by}{since}");
-    let next: String = commands(item, context)
+    let next: String = hints(item, context)
         .iter()
         .map(|command| format!("  {command}\n"))
         .collect();
@@ -166,7 +186,20 @@ fn describe(item: &InboxItem, context: &Context) -> String {
     format!("{}\n{}{next}", one_line(&head), advice.unwrap_or_default())
 }
 
-/// Returns the suggested next commands for an inbox item, using the caller's profile.
+/// Returns the commands that a person runs for an inbox item.
+fn hints(item: &InboxItem, context: &Context) -> Vec<String> {
+    let contract = item.contract.as_deref();
+    let words = match (Subject::of_item(item), contract) {
+        (Some(subject), _) => next_steps::review_command(contract, &subject),
+        (None, Some(contract)) if item.kind == InboxKind::Result => {
+            format!("result open {} {}", shell_word(contract), shell_word(&item.id))
+        }
+        (None, _) => return commands(item, context),
+    };
+    vec![context.command(&words)]
+}
+
+/// Returns the commands for an inbox item that need no terminal, which the JSON output lists.
 fn commands(item: &InboxItem, context: &Context) -> Vec<String> {
     let show = item.command();
     let other = |from: &str, to: &str| show.replacen(from, to, 1);

@@ -1,6 +1,9 @@
 //! `cgs join`: asks to join a service, and accepts the invitation.
 
-use std::path::{Path, PathBuf};
+use std::{
+    cell::Cell,
+    path::{Path, PathBuf},
+};
 
 use client::{Invitation, Member, Profile, custody::RecoveryKey};
 use crypto::Certificate;
@@ -22,10 +25,11 @@ use crate::{
             newcomer::{Newcomer, require_trusted_host},
             rehearse,
         },
+        review,
         service::verify,
     },
-    context::{Context, Results},
-    support::{expected_programs::ProgramArgs, gate::AcceptArgs},
+    context::{Context, Results, Session},
+    support::{expected_programs::ProgramArgs, gate::StandingRisks},
 };
 
 /// Ask to join a service, or accept your invitation
@@ -42,7 +46,7 @@ use crate::{
 /// It then activates your membership, creates a spare key and runs a recovery drill. If it is
 /// interrupted, run it again.
 ///
-///   cgs join ada-invitation.json --accept virtual-platform      # trust a host without a TEE
+///   cgs join ada-invitation.json --review
 ///   cgs join ada-invitation.json --image node-0.2.0-amd64.guest.json
 ///
 /// The exit codes are those of `cgs service verify`.
@@ -71,7 +75,10 @@ pub(crate) struct JoinArgs {
     #[command(flatten)]
     programs: ProgramArgs,
     #[command(flatten)]
-    risks: AcceptArgs,
+    risks: StandingRisks,
+    /// After joining, review whatever waits for your decision
+    #[arg(long, conflicts_with = "name")]
+    review: bool,
 }
 
 /// A member's code, and the name under which contracts refer to that member.
@@ -126,10 +133,12 @@ fn request(name: &str, with_passphrase: bool, context: &Context) -> Result {
                 format!("{name}.pem (send this to the member that invites you)"),
             );
             table.pair("code", format!("{code} (read this to them by telephone)"));
-            table.pair(
-                "private keys",
-                format!("{} (keep these secret)", me.directory().display()),
-            );
+            if context.verbose {
+                table.pair(
+                    "private keys",
+                    format!("{} (keep these secret)", me.directory().display()),
+                );
+            }
             let next = context.command(&format!("join {name}-invitation.json"));
             format!("{table}next, when your invitation arrives: {next}")
         },
@@ -153,12 +162,30 @@ async fn accept(file: &Path, args: &JoinArgs, context: &Context) -> Result {
     };
     me.has_profile(is_same, context)?;
     let expected = args.programs.load()?;
-    if invitation.nodes.is_none() && expected.trusted.is_empty() {
-        require_trusted_host(&args.risks)?;
-    }
+    let risks = match invitation.nodes.is_none() && expected.trusted.is_empty() {
+        true => require_trusted_host(&args.risks, context)?,
+        false => args.risks.clone(),
+    };
     check_fingerprint(&service.id(), args.fingerprint.as_deref(), context)?;
 
     let quiet = context.for_step(&me.profile, Results::Hidden);
+    let is_checked = Cell::new(false);
+    let joining = async |session: &Session| {
+        let reporting = context.for_step(&me.profile, Results::AsNotes);
+        let verifying = verify::accepting(&risks.accept, args.require_all_shares, &expected, session, &reporting);
+        let members = Box::pin(verifying).await?.0.members;
+        context.note(codes(&members, &invitation.member_id).to_string().trim_end());
+        check_members(&members, &invitation.member_id, &args.code)?;
+        is_checked.set(true);
+        activate::complete(&risks, args.require_all_shares, &members, session).await?;
+        // Neither is cancelled if the other fails, because each may already have been signed.
+        let (spare, drill) = tokio::join!(
+            activate::complete_spare_key(session, &quiet),
+            rehearse::first(session, &quiet)
+        );
+        spare.and(drill)
+    };
+    let mut joined = Ok(());
     let checks = Box::pin(async {
         let login = LoginArgs::strict(&me.profile, me.credentials(), &invitation.url, None);
         login::run_with(&login, Some(&invitation), &expected, &quiet).await?;
@@ -166,29 +193,33 @@ async fn accept(file: &Path, args: &JoinArgs, context: &Context) -> Result {
         context
             .profiles()?
             .check_recovery_key_is_unshared(&me.profile, &RecoveryKey::from_public_pem(&recovery_key)?)?;
-        let reporting = context.for_step(&me.profile, Results::AsNotes);
-        let (assessment, _) =
-            verify::accepting(args.risks.risks(), args.require_all_shares, &expected, &reporting).await?;
-        context.note(format!("\n{}", codes(&assessment.members)));
-        check_members(&assessment.members, &invitation.member_id, &args.code)
+        let outcome = quiet.online(joining).await;
+        // Once the checks have passed, something may have been signed, so the profile must stay.
+        if !is_checked.get() {
+            return outcome;
+        }
+        joined = outcome;
+        Ok(())
     });
     me.keep_profile_if(checks, context).await?;
-    let joining = quiet.online(async |session| {
-        activate::complete(&args.risks, args.require_all_shares, session, &quiet).await?;
-        rehearse::first(session, &quiet).await
-    });
-    Box::pin(joining)
-        .await
-        .inspect_err(|_| context.note("joining is incomplete. To continue, run this command again"))?;
+    joined.inspect_err(|_| context.note("joining is incomplete. To continue, run this command again"))?;
     let value = json!({ "profile": me.profile, "url": invitation.url, "memberId": invitation.member_id });
     context.show(&value, || {
+        let next = format!("\nnext: {}", context.follow_up().command_as(&me.profile, "status"));
         format!(
-            "you are an active member of {}, with the strict profile {}\nnext: {}",
+            "you are an active member of {}, with the strict profile {}{}",
             one_line(&invitation.url),
             me.profile,
-            context.follow_up().command_as(&me.profile, "inbox")
+            if args.review { "" } else { &next }
         )
-    })
+    })?;
+    if args.review {
+        let reviewing = quiet.online(async |session| review::continue_with(None, session, context).await);
+        if !Box::pin(reviewing).await? {
+            context.remark("nothing waits for your decision. To see who acts next, run `cgs status`");
+        }
+    }
+    Ok(())
 }
 
 /// Authenticates the invitation, before anything is sent to the address in it.
@@ -249,12 +280,12 @@ fn check_members(members: &[Member], me: &str, given: &[NamedCode]) -> Result {
     }
 }
 
-/// Lists each member's code, with which the members can recognise each other without relying on the inviter.
-fn codes(members: &[Member]) -> Table {
-    let mut table = Table::new(["NAME", "CODE"]);
-    for member in members {
+/// Lists the other members' codes, with which the members can recognise each other without relying on the inviter.
+fn codes(members: &[Member], me: &str) -> Table {
+    let mut table = Table::pairs();
+    for member in members.iter().filter(|member| member.id != me) {
         let code = registered_code(member).map_or_else(|| "-".to_owned(), |code| code.to_string());
-        table.row([name_in_column(member), code]);
+        table.pair(&format!("code of {}", name_in_column(member)), code);
     }
     table
 }

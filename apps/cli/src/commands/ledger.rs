@@ -39,6 +39,10 @@ const MAX_LISTED_FILES: usize = 10;
 /// Subcommands.
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum LedgerCommand {
+    /// Create or update a backup, as `cgs service backup` does
+    ///
+    ///   cgs ledger backup /backups/cgs
+    #[command(verbatim_doc_comment)]
     Backup(backup::BackupArgs),
     Verify(VerifyArgs),
     Show(ShowArgs),
@@ -67,7 +71,7 @@ pub(crate) enum LedgerCommand {
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
 pub(crate) struct VerifyArgs {
-    /// The ledger directory, a node's directory, or a backup created by `cgs ledger backup`
+    /// The ledger directory, a node's directory, or a backup created by `cgs service backup`
     dir: PathBuf,
     /// Fail unless the latest service certificate in the ledger matches this PEM file
     #[arg(long, value_name = "PEM")]
@@ -101,7 +105,7 @@ pub(crate) struct VerifyArgs {
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
 pub(crate) struct ShowArgs {
-    /// The ledger directory, a node's directory, or a backup created by `cgs ledger backup`
+    /// The ledger directory, a node's directory, or a backup created by `cgs service backup`
     dir: PathBuf,
     /// Show only tables whose names match this regular expression
     #[arg(long, value_name = "RE")]

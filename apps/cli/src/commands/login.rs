@@ -289,7 +289,11 @@ async fn create_profile(
     let (identity, profile) = args.identity(profile)?;
     let member = identity.as_ref().map(Identity::id);
     let service = Service::without_pin(profile.connection()?);
-    let answer = match service.network().await {
+    let may_be_unchecked = args.strict && is_new && member.is_some();
+    let confirmation =
+        async { Ok::<_, ClientError>(may_be_unchecked && service.awaits_recovery_confirmation().await?) };
+    let (answer, awaits_confirmation, members) = tokio::join!(service.network(), confirmation, service.members());
+    let answer = match answer {
         Err(error) if is_unusable(&error) => return Err(refused(error)),
         answer => answer,
     };
@@ -298,8 +302,7 @@ async fn create_profile(
     let selected = profiles.current()?;
     if args.strict {
         // A new profile has seen nothing, so it cannot confirm that a recovery lost nothing (D88).
-        let is_unchecked =
-            is_new && member.is_some() && answer.is_ok() && service.awaits_recovery_confirmation().await?;
+        let is_unchecked = answer.is_ok() && awaits_confirmation?;
         profiles.save_strict(&args.name, &profile)?;
         if is_unchecked {
             profiles.record_unchecked_recovery(&args.name)?;
@@ -319,11 +322,7 @@ async fn create_profile(
     }
     profiles.set_trusted_programs(&args.name, &args.trusted_programs(given, earlier_programs))?;
     note_default_profile_change(context, selected.as_deref(), &args.name);
-    let members = if answer.is_ok() {
-        service.members().await.unwrap_or_default()
-    } else {
-        Vec::new()
-    };
+    let members = members.unwrap_or_default();
     let status = answer.map_or_else(|error| error.to_string(), |network| network.service_status);
     let value =
         json!({ "profile": args.name, "url": profile.url, "memberId": member, "service": status, "strict": is_strict });

@@ -43,7 +43,7 @@ pub(crate) enum MemberCommand {
     /// vote, a proposal or an acknowledgement.
     ///
     /// This command signs a vote against your removal and has no other effect. A pending removal appears in
-    /// `cgs inbox`.
+    /// `cgs status`.
     ///
     ///   cgs member contest-removal
     #[command(verbatim_doc_comment, alias = "stay")]

@@ -6,7 +6,7 @@ mod target;
 
 use std::path::PathBuf;
 
-use client::{Action, Ballot, ChangeKind, Proposal, custody::Risk, summarize_actions};
+use client::{Action, Ballot, ChangeKind, Proposal, summarize_actions};
 use serde_json::{Value, json};
 use toolkit::{
     error::{CliError, Result, argument, usage},
@@ -19,7 +19,7 @@ use crate::{
     context::{Context, Session},
     support::{
         dates::ChangeDates,
-        gate::AcceptArgs,
+        gate::{AcceptArgs, Accepted},
         personal_data,
         review::{self, ReviewArgs},
         voting::{self, ProposalOutcome, ProposeOptions, Reason, warn_of_conflicts},
@@ -78,9 +78,8 @@ pub(crate) struct ShowArgs {
 ///
 /// If you give a reason, it is signed with your vote and is public.
 ///
-/// If the proposal lets other members decrypt your secrets without you, a strict profile votes for it
-/// only with --accept sole-decryptor. For a constitution that cgs never released, or for the option
-/// autoapprove-constitution-proposal, it needs --accept custom-rules.
+/// If the proposal lets other members decrypt your secrets without you, or changes the rules, a strict
+/// profile asks on a terminal. A script passes --accept with the digest that the refusal has printed.
 ///
 ///   cgs proposal show
 ///   cgs proposal vote --accept
@@ -123,7 +122,7 @@ pub(crate) struct CreateArgs {
 #[derive(Debug, clap::Args)]
 #[group(required = true, multiple = true)]
 struct Vote {
-    /// Vote yes. With sole-decryptor, custom-rules or unrestricted-verifier, also accept that risk to your secrets
+    /// Vote yes. With a refusal's digest or the name of a risk, also accept that risk to your secrets
     #[arg(long, value_name = "RISK", num_args = 0..=1, default_missing_value = "")]
     accept: Vec<String>,
     /// Vote no
@@ -141,7 +140,9 @@ impl VoteArgs {
         let mut target = self.target.clone();
         let mut risks = Vec::new();
         for value in &self.vote.accept {
-            match Risk::from_name(value) {
+            // A prefix of a proposal's ID can look like a digest.
+            let is_risk = |accepted: &Accepted| matches!(accepted, Accepted::Risk(_)) || target.id.is_some();
+            match value.parse().ok().filter(is_risk) {
                 Some(risk) => risks.push(risk),
                 None if self.vote.ballot.is_some() => {
                     return Err(argument!(
@@ -152,7 +153,7 @@ impl VoteArgs {
                 None if target.id.is_none() => target.id = Some(value.clone()),
                 None => {
                     return Err(argument!(
-                        "--accept {value:?}: expected sole-decryptor, custom-rules, unrestricted-verifier or no value"
+                        "--accept {value:?}: expected the digest that a refusal has printed, or no value"
                     ));
                 }
             }
@@ -354,9 +355,10 @@ fn text(rows: &[Row], people: &MemberDirectory, dates: &ChangeDates, context: &C
     match rows.iter().find(|row| row.awaits_me) {
         Some(first) => {
             let id = short(&first.proposal.id);
-            let read = context.command(&format!("proposal show {id}"));
-            let votes = context.votes(&format!("proposal vote {id}"));
-            format!("{table}\nwaiting for your vote: {waiting}\nread: {read}\nthen: {votes}")
+            format!(
+                "{table}\nwaiting for your vote: {waiting}\nnext: {}",
+                context.command(&format!("review {id}"))
+            )
         }
         None => table.to_string(),
     }

@@ -1,8 +1,7 @@
-//! `cgs ask` and `cgs question`: submit and list questions. A question is an approved analysis with parameter values,
-//! which a clean room answers.
+//! Submits and lists questions. A question is an approved analysis with parameter values, which a clean room answers.
 
 pub(crate) mod answer;
-mod arguments;
+pub(crate) mod arguments;
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -23,12 +22,11 @@ use workflows::{
 };
 
 use crate::{
-    commands::user_document,
+    commands::{review, user_document},
     context::{Context, Session},
     support::outage::despite_outage,
 };
 use arguments::format_question;
-pub(crate) use arguments::format_values;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// Maximum number of characters of the analysis name to use as a question ID's prefix.
@@ -51,14 +49,18 @@ const MAX_REPEATS: u32 = 1 << 30;
 pub(crate) struct AskArgs {
     /// Contract ID
     contract: String,
-    /// Analysis ID; the contract prefix is optional
+    /// Name of the approved query, or its full ID
+    #[arg(value_name = "NAME")]
     analysis: String,
-    /// Parameter values for the analysis
+    /// Values for its parameters
     #[arg(value_name = "NAME=VALUE")]
     values: Vec<String>,
     /// Wait for the answer and print it
     #[arg(long)]
     wait: bool,
+    /// Wait for the answer, and then review it if it waits for you
+    #[arg(long, conflicts_with = "wait")]
+    review: bool,
     /// Request a new answer even if the query has been submitted before; this charges the budget again
     #[arg(long)]
     again: bool,
@@ -72,23 +74,30 @@ pub(crate) enum QuestionCommand {
     ///   cgs question list study
     ///   cgs question list study --limit 20
     #[command(verbatim_doc_comment)]
-    List {
-        /// Contract ID
-        contract: String,
-        /// List only the N most recent queries, up to 1000
-        #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=1000))]
-        limit: Option<u16>,
-    },
+    List(ListArgs),
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct ListArgs {
+    /// Contract ID
+    contract: String,
+    /// List only the N most recent queries, up to 1000
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=1000))]
+    limit: Option<u16>,
 }
 
 pub(crate) async fn run(verb: &QuestionCommand, context: &Context) -> Result {
-    let QuestionCommand::List { contract, limit } = verb;
+    let QuestionCommand::List(args) = verb;
+    list(args, context).await
+}
+
+pub(crate) async fn list(args: &ListArgs, context: &Context) -> Result {
     context
-        .online(async |session| list(contract, *limit, session, context).await)
+        .online(async |session| print_list(&args.contract, args.limit, session, context).await)
         .await
 }
 
-async fn list(contract: &str, limit: Option<u16>, session: &Session, context: &Context) -> Result {
+async fn print_list(contract: &str, limit: Option<u16>, session: &Session, context: &Context) -> Result {
     let mut questions = match limit {
         Some(limit) => session.newest_questions(contract, limit.into(), None).await?.items,
         None => session.questions(contract).await?,
@@ -108,8 +117,7 @@ async fn list(contract: &str, limit: Option<u16>, session: &Session, context: &C
                 titles.get(&question.analysis).cloned().unwrap_or_default(),
             ]
         });
-        let none =
-            format!("no queries have been submitted yet. To submit one, run: cgs ask {contract} ANALYSIS NAME=VALUE");
+        let none = format!("no queries have been submitted yet. To submit one, run: cgs query run {contract} NAME");
         Table::list(
             ["QUERY", "STATE", "ASKED", "BY", "ANALYSIS", "TITLE"],
             rows,
@@ -164,9 +172,9 @@ pub(crate) async fn ask(args: &AskArgs, context: &Context) -> Result {
             };
             let charge = budget_charges(contract, &document, session).await?;
             let said = format_submission(&question, &document, is_new, if is_withdrawn { &[] } else { &charge });
-            if args.wait {
+            if args.wait || args.review {
                 context.remark(&said);
-                return wait(contract, question, session, context).await;
+                return wait(contract, question, args.review, session, context).await;
             }
             let mut value = json!(question);
             if let Some(members) = value.as_object_mut() {
@@ -180,7 +188,7 @@ pub(crate) async fn ask(args: &AskArgs, context: &Context) -> Result {
 }
 
 /// Fetches the user document that defines an analysis. The contract prefix in `named` is optional.
-async fn fetch_analysis(contract: &str, named: &str, session: &Session) -> Result<UserDocument> {
+pub(crate) async fn fetch_analysis(contract: &str, named: &str, session: &Session) -> Result<UserDocument> {
     let is_unknown = |why: &ClientError| matches!(why, ClientError::Refused { status: 404, .. });
     let found = match session.user_document(named).await {
         Err(why) if is_unknown(&why) => {
@@ -404,12 +412,12 @@ fn format_submission(question: &Question, analysis: &UserDocument, is_new: bool,
 fn follow_up(contract: &str, question: &Question) -> String {
     match question.state {
         QuestionState::Answered => format!("cgs result show {contract} {}", question.id),
-        _ => format!("cgs question list {contract}"),
+        _ => format!("cgs query list {contract}"),
     }
 }
 
-/// Waits until the caller can read or review the answer.
-async fn wait(contract: &str, mut question: Question, session: &Session, context: &Context) -> Result {
+/// Waits until the caller can read or review the answer. If it `reviews`, it does not wait for the other reviewers.
+async fn wait(contract: &str, mut question: Question, reviews: bool, session: &Session, context: &Context) -> Result {
     let mut last = String::new();
     loop {
         let stage = match question.state {
@@ -420,8 +428,17 @@ async fn wait(contract: &str, mut question: Question, session: &Session, context
                 let is_reviewer = result.description.is_some();
                 match result.state {
                     ResultState::Approved => return answer::show(contract, &result, session, context).await,
+                    ResultState::Pending if reviews => {
+                        return review_answer(contract, &question, session, context).await;
+                    }
                     ResultState::Pending if is_reviewer && !is_approved_by_caller(&result.approvals, session) => {
-                        return answer::review(contract, &result, session, context).await;
+                        answer::show(contract, &result, session, context).await?;
+                        context.remark(&format!(
+                            "next: cgs review {} {}",
+                            shell_word(contract),
+                            shell_word(&result.id)
+                        ));
+                        return Ok(());
                     }
                     ResultState::Pending => {
                         format!(
@@ -448,6 +465,19 @@ async fn wait(contract: &str, mut question: Question, session: &Session, context
         let found = despite_outage(Duration::MAX, context, || session.question(contract, &question.id)).await?;
         question = found.ok_or_else(|| usage!("the query {} no longer exists", question.id))?;
     }
+}
+
+async fn review_answer(contract: &str, question: &Question, session: &Session, context: &Context) -> Result {
+    let is_reviewed = review::continue_with(Some((contract, &question.id)), session, context).await?;
+    if is_reviewed && !context.output.is_json() {
+        return Ok(());
+    }
+    context.show(question, || {
+        format!(
+            "{} has been answered\nnext: the reviewers read the answer: cgs review",
+            question.id
+        )
+    })
 }
 
 fn is_approved_by_caller(approvals: &[String], session: &Session) -> bool {

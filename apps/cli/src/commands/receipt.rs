@@ -92,11 +92,7 @@ enum Form {
 ///   cgs receipt verify receipt.cose --service-cert service_cert.pem
 ///   cgs receipt verify trial.cose --service-cert service_cert.pem     # a transparent statement
 ///
-/// The command also verifies a statement from `cgs job statement`, and shows which script, parameters
-/// and inputs produced a job's output. It can compare your copies of the output and the script:
-///
-///   cgs receipt verify statement.json --service-cert service_cert.pem \
-///     --output-file model.json --script train.py
+/// For a statement about a job's output, see `cgs result verify --help`.
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
 pub(crate) struct VerifyArgs {
@@ -220,7 +216,7 @@ pub(crate) fn save(file: &Path, proof: &Proof) -> Result {
     )
 }
 
-fn verify_file(args: &VerifyArgs, context: &Context) -> Result {
+pub(crate) fn verify_file(args: &VerifyArgs, context: &Context) -> Result {
     let service = match &args.service_cert {
         Some(file) => key_files::read_service_certificate(file)?,
         None => profile_service_certificate(context)?,

@@ -1,8 +1,8 @@
 //! `cgs result`: submits, reviews and opens clean room results.
 
-mod content;
-mod decrypt;
-mod lookup;
+pub(crate) mod decrypt;
+pub(crate) mod lookup;
+pub(crate) mod readers;
 pub(crate) mod run_output;
 mod submit;
 
@@ -11,33 +11,26 @@ use std::{
     io::{self, IsTerminal as _},
 };
 
-use client::{ChangeKind, CleanRoomResult, Names, ResultState, ResultStep, ResultTerms};
+use client::{ChangeKind, CleanRoomResult, ResultState, ResultStep};
 use protocol::jobs::parse_document_id;
 use toolkit::{
     error::{Result, bail},
     members::MemberDirectory,
     output::{Table, confirmation, one_line, short},
 };
-use workflows::{
-    jobs::{
-        Run,
-        output::{describe_reason_readers, readers_after_approval},
-    },
-    results::is_inline,
-    tables::read_terms,
-};
+use workflows::{decisions::Subject, jobs::Run, results::is_inline};
 
 use crate::{
-    commands::{job, question::format_values},
+    commands::{job, question::arguments::format_values, receipt},
     context::{Context, Results, Session},
     support::{
         dates::ChangeDates,
         history::{self, Entry, FollowOptions},
-        next_steps::archive_arguments,
+        next_steps::review_command,
     },
 };
-pub(crate) use content::check_content;
 use lookup::find;
+use readers::{explain_approval, reason_note};
 pub(crate) use submit::post_to_sidecar as ask_sidecar;
 
 /// Subcommands.
@@ -68,8 +61,7 @@ pub(crate) enum ResultCommand {
     /// Answers to queries and inline results are stored by the service, so they do not need a FILE. They
     /// are printed unless you pass --to.
     ///
-    /// On a terminal, the command then asks for your decision. You can also decide later, with
-    /// `cgs result approve` or `cgs result reject`.
+    /// On a terminal, the command then asks for your decision. You can also decide later.
     ///
     /// For a job's run, the command prints the logs, the output files and the outcome. With --to, it also
     /// unpacks them into a new directory. A run needs a FILE only if its output is stored on the clean
@@ -96,12 +88,24 @@ pub(crate) enum ResultCommand {
     Reject(RejectArgs),
     /// Decrypt an approved result, or print an approved answer or a run's output
     ///
+    /// The name of a job or a query selects its newest approved result.
+    ///
+    ///   cgs result open study train
     ///   cgs result open trial adapter.bin adapter.bin.enc --to adapter.bin
     ///   cgs result open study readmissions-5d0e1f2a3b4c         # print an answer
     ///   cgs result open study readmissions-5d0e1f2a3b4c --export readmissions.xlsx
     ///   cgs result open study train-3fa9c2d1 --to train         # unpack a run's output
     #[command(verbatim_doc_comment)]
     Open(decrypt::OpenArgs),
+    /// Verify offline which script and which data produced a job's output
+    ///
+    /// FILE is a statement that a recipient has saved with `cgs job statement`. The command needs only the
+    /// service's certificate, and can compare your copies of the output and the script with the statement.
+    ///
+    ///   cgs result verify statement.json
+    ///   cgs result verify statement.json --service-cert service_cert.pem --output-file model.json
+    #[command(verbatim_doc_comment)]
+    Verify(receipt::VerifyArgs),
     /// Stream activity on a contract's results as it happens
     ///
     /// Prints submissions, reviews, decisions and key releases until you press Ctrl-C. To get the receipt
@@ -153,13 +157,26 @@ pub(crate) async fn run(verb: &ResultCommand, context: &Context) -> Result {
         // `submit` runs inside a clean room, which has no profile.
         return submit::run(args, context).await;
     }
+    if let ResultCommand::Verify(args) = verb {
+        return receipt::verify_file(args, context);
+    }
     context
         .online(async |session| match verb {
             ResultCommand::List(args) => list(args, session, context).await,
             ResultCommand::Show(args) => show_result(args, session, context).await,
             ResultCommand::Review(args) => review(args, session, context).await,
             ResultCommand::Open(args) => {
-                let result = find(&args.contract, &args.result, session).await?;
+                let result = lookup::find_approved(&args.contract, &args.result, session, context).await?;
+                if result.state == ResultState::Pending
+                    && let Ok(terms) = session.contract_terms(&args.contract).await
+                    && let Some(successor) = terms.replaced_by
+                {
+                    bail!(
+                        "{} can never be opened, because it was not approved before {} replaced its contract",
+                        result.id,
+                        one_line(&successor)
+                    );
+                }
                 decrypt::run_open(args, result, false, session, context).await
             }
             ResultCommand::Approve(args) => approve(args, session, context).await,
@@ -169,7 +186,7 @@ pub(crate) async fn run(verb: &ResultCommand, context: &Context) -> Result {
                 let steps = session.follow_result_steps(contract, following.from).await?;
                 history::follow(steps, *following, context).await
             }
-            ResultCommand::Submit(_) => Ok(()),
+            ResultCommand::Submit(_) | ResultCommand::Verify(_) => Ok(()),
         })
         .await
 }
@@ -259,7 +276,10 @@ async fn review(args: &ReviewArgs, session: &Session, context: &Context) -> Resu
         result: result.id,
     };
     match decision {
-        None => Ok(()),
+        None if is_json || has_approved => Ok(()),
+        None => context.show(&(), || {
+            format!("next: {}", review_hint(contract, &which.result, context))
+        }),
         Some(true) => {
             approve(
                 &ApproveArgs {
@@ -288,27 +308,8 @@ async fn review(args: &ReviewArgs, session: &Session, context: &Context) -> Resu
     }
 }
 
-async fn terms_and_names(contract: &str, session: &Session) -> Result<(ResultTerms, Names)> {
-    let (terms, members) = tokio::try_join!(read_terms(session, contract), session.members())?;
-    Ok((terms.results.unwrap_or_default(), Names::new(&members)))
-}
-
-/// Says who can read the result if the caller approves it.
-async fn explain_approval(contract: &str, result: &CleanRoomResult, session: &Session, context: &Context) -> Result {
-    let (terms, names) = terms_and_names(contract, session).await?;
-    let run = match result.has_content {
-        true => Run::read(session, contract, &result.id).await?,
-        false => None,
-    };
-    for group in readers_after_approval(&terms, result, run.as_ref(), session.me().unwrap_or_default(), &names) {
-        context.note(format!("note: {}", one_line(&group.sentence())));
-    }
-    Ok(())
-}
-
-async fn reason_note(contract: &str, session: &Session) -> Result<String> {
-    let (terms, names) = terms_and_names(contract, session).await?;
-    Ok(format!("note: {}", one_line(&describe_reason_readers(&terms, &names))))
+fn review_hint(contract: &str, id: &str, context: &Context) -> String {
+    context.command(&review_command(Some(contract), &Subject::Result(id.to_owned())))
 }
 
 async fn approve(args: &ApproveArgs, session: &Session, context: &Context) -> Result {
@@ -317,11 +318,7 @@ async fn approve(args: &ApproveArgs, session: &Session, context: &Context) -> Re
     let id = &result.id;
     if !args.unread && !session.has_reviewed(contract, &result)? {
         let run = Run::read(session, contract, id).await.ok().flatten();
-        let files = run
-            .as_ref()
-            .and_then(archive_arguments)
-            .unwrap_or(file_arguments(&result));
-        let review = context.command(&format!("result review {contract} {id}{files}"));
+        let review = review_hint(contract, id, context);
         if run.is_some() {
             bail!(
                 "nothing was signed, because you have not reviewed the whole output of {id}. Review it first: \
@@ -520,13 +517,12 @@ fn text(contract: &str, result: &CleanRoomResult, me: Option<&str>, people: &Mem
         table.pair("location", location);
     }
     let next = match state {
-        ResultState::Pending if !result.approvals.iter().any(|reviewer| Some(reviewer.as_str()) == me) => "review",
-        ResultState::Approved => "open",
+        ResultState::Pending if !result.approvals.iter().any(|reviewer| Some(reviewer.as_str()) == me) => {
+            review_command(Some(contract), &Subject::Result(id.clone()))
+        }
+        ResultState::Approved => format!("result open {contract} {id}{}", file_arguments(result)),
         _ => return table.to_string(),
     };
-    table.pair(
-        "next",
-        format!("`cgs result {next} {contract} {id}{}`", file_arguments(result)),
-    );
+    table.pair("next", format!("`cgs {next}`"));
     table.to_string()
 }

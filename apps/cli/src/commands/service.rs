@@ -1,6 +1,7 @@
 //! `cgs service`: shows and changes the service's state and settings.
 
 mod create;
+mod lifecycle;
 mod open;
 mod pod_authority;
 mod recover;
@@ -18,7 +19,7 @@ use toolkit::{
 };
 
 use crate::{
-    commands::member::activate,
+    commands::{ledger::backup, member::activate},
     context::{Context, Session},
     support::{
         restart,
@@ -30,6 +31,19 @@ use crate::{
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum ServiceCommand {
     Create(create::ServiceCreateArgs),
+    /// Start the node that `cgs service create` has set up on this machine
+    ///
+    /// The node runs in the background. If the members must confirm the restart, `cgs status` says so.
+    ///
+    ///   cgs service start
+    #[command(verbatim_doc_comment)]
+    Start(lifecycle::NodeDirectory),
+    /// Stop the node that `cgs service create` or `cgs service start` has started on this machine
+    ///
+    ///   cgs service stop
+    #[command(verbatim_doc_comment)]
+    Stop(lifecycle::NodeDirectory),
+    Backup(backup::BackupArgs),
     /// Show the service's status, certificates and version
     ///
     ///   cgs service info
@@ -79,7 +93,7 @@ pub(crate) enum ServiceCommand {
     /// Propose a new CA for pods
     ///
     /// The proposal contains the new certificate. Once it is accepted, pods need that certificate in their
-    /// init data, and the previous CA is no longer used. Rotate the CA if `cgs inbox` reports that its key is
+    /// init data, and the previous CA is no longer used. Rotate the CA if `cgs status` reports that its key is
     /// stale.
     ///
     ///   cgs service rotate-pod-authority --vote
@@ -90,6 +104,9 @@ pub(crate) enum ServiceCommand {
 pub(crate) async fn run(verb: &ServiceCommand, context: &Context) -> Result {
     match verb {
         ServiceCommand::Create(args) => Box::pin(create::run(args, context)).await,
+        ServiceCommand::Start(args) => lifecycle::start(args, context).await,
+        ServiceCommand::Stop(args) => lifecycle::stop(args, context).await,
+        ServiceCommand::Backup(args) => backup::run(args, context).await,
         ServiceCommand::Info => context.online(async |session| info(session, context).await).await,
         ServiceCommand::Verify(args) => verify::run(args, context).await,
         ServiceCommand::Certificate => print_certificate(context),

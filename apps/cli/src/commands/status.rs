@@ -1,6 +1,6 @@
 use std::time::Duration;
 
-use client::{AccessWithdrawal, Inbox, InboxKind, Member, Network, assessment::expiry, resume};
+use client::{AccessWithdrawal, Inbox, InboxKind, Member, Network, assessment::expiry, resume, with_shared_reads};
 use crypto::Certificate;
 use operations::nodes::health::ClusterStatus;
 use serde_json::{Value, json};
@@ -10,18 +10,24 @@ use toolkit::{
     output::{Table, short},
 };
 
+use workflows::tasks::{Agenda, ListedTask};
+
 use crate::{
     commands::inbox,
     context::{Context, Session},
-    support::{next_steps, restart},
+    support::{
+        next_steps::{self, Suggestion},
+        restart,
+    },
 };
 
 const MAX_ITEMS: usize = 5;
 
-/// Show the service's status and your pending items, or whose turn it is in a contract
+/// Show what you need to do, and whom the collaboration is waiting for
 ///
-/// With a contract, shows its checklist (members, text, policy, data, clean room and review), who acts
-/// next, and the command to run.
+/// Each of your tasks is followed by its command. The list covers the ten most recent contracts, and your
+/// decisions in all others. With a contract, the command shows its checklist (members, text, policy,
+/// data, clean room and review) and every open task.
 ///
 ///   cgs status
 ///   cgs status trial
@@ -40,36 +46,39 @@ pub(crate) async fn run(args: &StatusArgs, context: &Context) -> Result {
                 return next_steps::show_checklist(contract, session, context).await;
             }
             let service = &session.service;
-            let (network, members, inbox, resume) = tokio::join!(
-                service.network(),
-                service.members(),
-                service.inbox(),
-                service.resume_status()
-            );
-            let mut inbox = match inbox {
+            let reading = async {
+                tokio::join!(
+                    service.network(),
+                    service.members(),
+                    Box::pin(inbox::read(session)),
+                    service.resume_status(),
+                    Box::pin(ClusterStatus::read(service, Duration::ZERO)),
+                    Box::pin(next_steps::agenda(session, context))
+                )
+            };
+            let (network, members, inbox, resume, nodes, agenda) = with_shared_reads(reading).await;
+            let inbox = match inbox {
                 // Show an empty inbox instead of failing if the caller has no member key, because an anonymous caller
                 // has no inbox.
                 Err(_) if session.me().is_none() => Inbox::default(),
                 inbox => inbox?,
             };
-            workflows::jobs::describe_runs(service, &mut inbox.items).await;
             let network = network?;
             let people = MemberDirectory::new(members?);
             let resume = resume?;
-            let nodes = ClusterStatus::read(service, Duration::ZERO).await?;
+            let nodes = nodes?;
             let status = Status {
                 session,
                 network,
                 people,
                 nodes,
                 inbox,
+                agenda,
                 resume,
                 is_strict: session.is_strict()?,
                 withdrawals: context.profiles()?.pending_withdrawals(&session.profile)?,
             };
-            let reminders = next_steps::reminders(session, context).await;
-            let gap = if reminders.is_empty() { "" } else { "\n" };
-            context.show(&status.value(context), || status.text(context) + gap + &reminders)?;
+            context.show(&status.value(context), || status.text(context))?;
             for fault in status.nodes.faults() {
                 context.remark(&fault);
             }
@@ -90,6 +99,7 @@ struct Status<'a> {
     people: MemberDirectory,
     nodes: ClusterStatus,
     inbox: Inbox,
+    agenda: Agenda,
     /// Status of the members' confirmation of the last restart.
     resume: Option<resume::Status>,
     /// Whether the profile is strict.
@@ -107,6 +117,12 @@ impl Status<'_> {
     /// Returns the IDs of the members that have yet to confirm the last restart.
     fn awaited(&self) -> Vec<&String> {
         self.resume.iter().flat_map(resume::Status::waits_for).collect()
+    }
+
+    /// Returns whether it is certain that nobody needs to act.
+    fn is_settled(&self) -> bool {
+        let is_running = self.network.service_status == "Open" && self.awaited().is_empty();
+        is_running && self.withdrawals.is_empty() && self.agenda.is_settled(&self.inbox)
     }
 
     /// Briefly describes the caller's identity, status and roles.
@@ -130,6 +146,9 @@ impl Status<'_> {
 
     fn value(&self, context: &Context) -> Value {
         let active = self.people.iter().filter(|member| member.is_active()).count();
+        let suggest = |ListedTask { contract, task }: &ListedTask| {
+            Suggestion::new(task, contract.as_deref(), self.session, context).to_json()
+        };
         json!({
             "service": {
                 "url": self.session.connection().url(),
@@ -148,6 +167,8 @@ impl Status<'_> {
                 "status": self.me().map(|me| &me.status),
             },
             "inbox": self.inbox.items.iter().map(|item| inbox::item_json(item, context)).collect::<Vec<_>>(),
+            "tasks": self.agenda.tasks.iter().map(suggest).collect::<Vec<_>>(),
+            "settled": self.is_settled(),
             "pendingWithdrawals": self.withdrawals,
             "warnings": self.warnings(),
         })
@@ -188,8 +209,15 @@ impl Status<'_> {
         };
         table.pair("inbox", awaiting);
         let mut text = table.to_string();
-        if !self.inbox.items.is_empty() {
-            text += &format!("\n{}", inbox::text(&self.inbox, MAX_ITEMS, context));
+        let most = if context.verbose { usize::MAX } else { MAX_ITEMS };
+        let mut open = next_steps::reminders(&self.agenda, &self.inbox, self.people.names(), self.session, context);
+        open += &inbox::text(&self.inbox, most, context);
+        open += &next_steps::awaited(&self.agenda, self.people.names(), self.session, context);
+        if self.is_settled() {
+            open += next_steps::SETTLED;
+        }
+        if !open.is_empty() {
+            text += &format!("\n{open}");
         }
         if self.network.service_status == "Opening" && self.me().is_some_and(Member::is_active) {
             text += &format!(

@@ -5,22 +5,16 @@ use std::{
     num::NonZeroUsize,
 };
 
-use client::{
-    Approver, ApproverKind, BudgetStatus, ChangeKind, ClientError, ContractState, UserBallot, UserDocument,
-    UserProposal,
-};
+use client::{Approver, ApproverKind, ChangeKind, ClientError, ContractState, UserBallot, UserDocument, UserProposal};
 use futures_util::future::join_all;
 use serde_json::{Value, json};
 use toolkit::{
     error::{Result, argument},
     files::{self, Source},
     members::MemberDirectory,
-    output::{Table, indent_continuation_lines, short},
+    output::{Table, indent_continuation_lines, one_line, short},
 };
-use workflows::{
-    CurrentText, DraftDetails, TextKind,
-    answers::{tables_of_analysis, warnings_for_approvers},
-};
+use workflows::{CurrentText, DraftDetails, TextKind, decisions::DocumentDecision};
 
 use crate::{
     commands::{analysis, job::approval::JobReview},
@@ -251,19 +245,22 @@ pub(crate) async fn run(verb: &UserDocumentCommand, context: &Context) -> Result
         .await
 }
 
-async fn show(id: &str, version: Option<&str>, output: &OutputFile, session: &Session, context: &Context) -> Result {
+pub(crate) async fn show(
+    id: &str,
+    version: Option<&str>,
+    output: &OutputFile,
+    session: &Session,
+    context: &Context,
+) -> Result {
     // Ignore a failure to fetch the current document. Previous versions of a removed draft can still be shown, and
     // `show_document` reports any other error.
     let found = session.user_document(id).await.ok();
-    let (tables, budgets) = match &found {
-        Some(found) => (
-            tables_of_analysis(session, &found.contract_id, &found.data).await?,
-            analysis::review::budgets(&found.contract_id, &found.data, session).await?,
-        ),
-        None => (BTreeMap::new(), Vec::new()),
+    let decision = match &found {
+        Some(found) => DocumentDecision::read(session, &found.contract_id, &found.data).await?,
+        None => DocumentDecision::default(),
     };
     let describe = |now: &_, people: &_, signers: &[String], table: &mut _| {
-        describe(now, people, signers, &tables, &budgets, table, context)
+        describe(now, people, signers, &decision, table, context)
     };
     let target = TextTarget::new(TextKind::UserDocument, id, session, context);
     target.show_document(version, output, describe).await?;
@@ -394,12 +391,11 @@ async fn show_signed(now: &CurrentText, session: &Session, context: &Context) ->
             text += &indent_continuation_lines(&format!(":\n{}", files::display_or_location(None, data)), 2);
         }
         context.note(text);
-        let tables = tables_of_analysis(session, contract, data).await?;
-        let budgets = analysis::review::budgets(contract, data, session).await?;
-        if let Some(cost) = analysis::review::cost(data, &budgets, &tables) {
-            context.note(format!("cost: {cost}"));
+        let decision = DocumentDecision::read(session, contract, data).await?;
+        if let Some(cost) = &decision.cost {
+            context.note(format!("cost: {}", one_line(cost)));
         }
-        for (_, warning) in warnings_for_approvers(data, &tables) {
+        for (_, warning) in decision.warnings {
             context.note(warning);
         }
     }
@@ -424,7 +420,7 @@ fn print(id: &str, proposal: &UserProposal, context: &Context) -> Result {
         let count = proposal.ballots.len();
         let mut text = format!("the proposal for {id} is {} (votes cast: {count})", proposal.state);
         if proposal.state == "Open" {
-            text += &format!("\napprovers can vote by running: cgs user-document vote {id} --accept");
+            text += "\napprovers can vote by running: cgs review";
         }
         text
     })
@@ -473,8 +469,7 @@ fn describe(
     now: &CurrentText,
     people: &MemberDirectory,
     signers: &[String],
-    tables: &BTreeMap<String, tabular::Table>,
-    budgets: &[BudgetStatus],
+    decision: &DocumentDecision,
     table: &mut Table,
     context: &Context,
 ) -> String {
@@ -504,13 +499,7 @@ fn describe(
         };
         table.pair(name, said);
     }
-    analysis::review::explain(&now.data, tables, table);
-    if let Some(cost) = analysis::review::cost(&now.data, budgets, tables) {
-        table.pair("cost", cost);
-    }
-    for (label, warning) in warnings_for_approvers(&now.data, tables) {
-        table.pair(label, &warning);
-    }
+    analysis::review::describe(&now.data, decision, table);
     if now.state != ContractState::Draft {
         return String::new();
     }

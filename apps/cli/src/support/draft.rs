@@ -58,6 +58,13 @@ pub(crate) struct Base {
     merge: bool,
 }
 
+impl Base {
+    /// Replaces exactly this version.
+    pub(crate) fn at(version: String) -> Self {
+        Self { version, merge: false }
+    }
+}
+
 /// The contract or document that a command operates on.
 pub(crate) struct TextTarget<'a> {
     pub(crate) kind: TextKind,
@@ -294,8 +301,7 @@ impl<'a> TextTarget<'a> {
         if self.proposed_text(&others).is_none() {
             let short = short(&now.proposal);
             bail!(
-                "the proposal for {id} also contains other actions. Review the whole proposal with `cgs proposal \
-                 show {short}`, then vote with `cgs proposal vote {short} --accept`"
+                "the proposal for {id} also contains other actions. Review the whole proposal with `cgs review {short}`"
             );
         }
         Ok((now, actions))
@@ -324,11 +330,13 @@ impl<'a> TextTarget<'a> {
         if let Err(CliError::About { source, .. }) = &outcome
             && let ClientError::Blocked { refusal } = &**source
         {
-            let risks: Vec<&str> = refusal.risks().into_iter().map(|risk| risk.name()).collect();
+            let accept = refusal
+                .digest()
+                .map(|digest| format!(" --accept {digest}"))
+                .unwrap_or_default();
             context.remark(&format!(
-                "note: this command cannot accept a risk. To do so, run: cgs proposal vote {} --accept {}",
-                short(proposal),
-                risks.join(" --accept ")
+                "note: this command cannot accept a risk. To do so, run: cgs review {}{accept}",
+                short(proposal)
             ));
         }
         outcome

@@ -1,41 +1,178 @@
-//! The `--accept` option, and the warnings of the deposit gate (D63).
+//! The `--accept` option, the questions about risk, and the warnings of the deposit gate (D63, D142).
+
+use std::{
+    collections::BTreeSet,
+    sync::{Arc, Mutex, PoisonError},
+};
 
 use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
-use client::custody::{Acceptance, Concern, Risk, RiskFinding, with_gate};
-use toolkit::error::Result;
-use workflows::check::ProposalFinding;
+use client::{
+    ClientError,
+    custody::{Acceptance, Concern, Refusal, Risk, RiskFinding, RiskOwner, with_gate, with_risk_owner},
+};
+use toolkit::{
+    error::{CliError, Result},
+    output::{Printer, confirmation, one_line},
+};
+use workflows::{check::ProposalFinding, risks::RiskQuestion};
 
 use crate::context::Context;
 
-/// The risks that the caller accepts.
+/// Length of the digest of a refusal's causes.
+const DIGEST_CHARS: usize = 32;
+
+/// The risks that the caller accepts for one deposit or vote.
 #[derive(Debug, Clone, Default, clap::Args)]
 pub(crate) struct AcceptArgs {
-    /// Accept this risk; can be repeated. `cgs service verify --help` describes the risks
-    #[arg(long, value_name = "RISK", value_parser = risk_parser(), hide_possible_values = true)]
-    accept: Vec<Risk>,
+    /// Accept the risks that a refusal has listed under this digest, instead of being asked on a terminal
+    #[arg(long, value_name = "DIGEST")]
+    accept: Vec<Accepted>,
 }
 
-impl From<Vec<Risk>> for AcceptArgs {
-    fn from(accept: Vec<Risk>) -> Self {
+/// A value of `--accept`.
+#[derive(Debug, Clone)]
+pub(crate) enum Accepted {
+    /// Whatever is found under a risk's name.
+    Risk(Risk),
+    /// Exactly the causes with this digest.
+    Causes(String),
+}
+
+/// The risks that the caller accepts for all its later deposits.
+#[derive(Debug, Clone, Default, clap::Args)]
+pub(crate) struct StandingRisks {
+    /// Accept this risk, instead of being asked on a terminal. `cgs service verify --help` describes the risks
+    #[arg(long, value_name = "RISK", value_parser = risk_parser(), hide_possible_values = true)]
+    pub(crate) accept: Vec<Risk>,
+}
+
+impl std::str::FromStr for Accepted {
+    type Err = &'static str;
+
+    fn from_str(typed: &str) -> Result<Self, Self::Err> {
+        let is_digest = typed.len() == DIGEST_CHARS && typed.bytes().all(|digit| digit.is_ascii_hexdigit());
+        match Risk::from_name(typed) {
+            Some(risk) => Ok(Self::Risk(risk)),
+            None if is_digest => Ok(Self::Causes(typed.to_ascii_lowercase())),
+            None => Err("expected the digest that a refusal has printed"),
+        }
+    }
+}
+
+impl From<Vec<Accepted>> for AcceptArgs {
+    fn from(accept: Vec<Accepted>) -> Self {
         Self { accept }
     }
 }
 
 impl AcceptArgs {
-    pub(crate) fn risks(&self) -> &[Risk] {
-        &self.accept
-    }
-
-    pub(crate) fn acceptance(&self) -> Acceptance {
-        Acceptance::from_risks(&self.accept)
-    }
-
-    /// Runs `work`, whose deposits pass the gate with these risks accepted, and then prints the gate's warnings.
+    /// Runs `work`, whose deposits and votes pass the gate with these risks accepted, and then prints the gate's warnings.
+    /// On a terminal, the caller is asked about any other risk.
     pub(crate) async fn deposit<T>(&self, context: &Context, work: impl Future<Output = Result<T>>) -> Result<T> {
-        let (outcome, warnings) = with_gate(self.acceptance(), Box::pin(work)).await;
+        let mut risks = Vec::new();
+        let mut caller = Caller {
+            digests: Vec::new(),
+            answered: Mutex::default(),
+            output: context.output,
+        };
+        for accepted in &self.accept {
+            match accepted {
+                Accepted::Risk(risk) => risks.push(*risk),
+                Accepted::Causes(digest) => caller.digests.push(digest.clone()),
+            }
+        }
+        let work = with_risk_owner(Arc::new(caller), Box::pin(work));
+        let (outcome, mut warnings) = with_gate(Acceptance::from_risks(&risks), work).await;
+        warnings.retain(|finding| context.verbose || !was_shown(&finding.into(), context));
         warn(&warnings, context);
-        outcome
+        outcome.map_err(offer_digest)
     }
+}
+
+/// Whoever runs the command: a script with its digests, or a person at a terminal.
+struct Caller {
+    digests: Vec<String>,
+    /// The causes that the person has accepted during this command, which can pass the gate several times.
+    answered: Mutex<BTreeSet<String>>,
+    output: Printer,
+}
+
+impl RiskOwner for Caller {
+    fn accepts(&self, refusal: &Refusal) -> bool {
+        if refusal.digest().is_some_and(|digest| self.digests.contains(&digest)) {
+            return true;
+        }
+        let groups = RiskQuestion::group(&refusal.findings);
+        let Some(groups) = groups.filter(|_| confirmation::has_terminal() && !self.output.is_json()) else {
+            return false;
+        };
+        let mut answered = self.answered.lock().unwrap_or_else(PoisonError::into_inner);
+        groups.into_iter().all(|(question, mut findings)| {
+            findings.retain(|finding| !finding.causes.iter().all(|cause| answered.contains(cause)));
+            let causes: Vec<&str> = findings.iter().map(|finding| finding.text.as_str()).collect();
+            let is_accepted = causes.is_empty() || ask(question, &causes, self.output).unwrap_or(false);
+            if is_accepted {
+                answered.extend(findings.iter().flat_map(|finding| finding.causes.iter().cloned()));
+            }
+            is_accepted
+        })
+    }
+}
+
+/// Shows the causes of a risk, and asks whether the person accepts them. Without a terminal, the answer is no.
+pub(crate) fn ask(question: RiskQuestion, causes: &[&str], output: Printer) -> Result<bool> {
+    if !confirmation::has_terminal() {
+        return Ok(false);
+    }
+    for cause in causes {
+        output.remark(format!("risk: {}", one_line(cause)));
+    }
+    Ok(confirmation::ask(question.text())? == Some(true))
+}
+
+/// Makes a refusal also name the digest of its causes, which accepts nothing else.
+fn offer_digest(error: CliError) -> CliError {
+    let source = match &error {
+        CliError::Client(source) => source,
+        CliError::About { source, .. } => &**source,
+        _ => return error,
+    };
+    let ClientError::Blocked { refusal } = source else {
+        return error;
+    };
+    let Some(digest) = refusal.digest() else {
+        return error;
+    };
+    CliError::Named {
+        text: format!("{error}. To accept only these causes, pass --accept {digest}"),
+        source: Box::new(error),
+    }
+}
+
+/// Records that a decision has stated these warnings, so that later deposits do not repeat them.
+pub(crate) fn record_shown(findings: &[ProposalFinding], context: &Context) -> Result {
+    let profiles = context.profiles()?;
+    let profile = context.profile()?;
+    for finding in findings {
+        profiles.remember(&profile, &record_file(finding), &true)?;
+    }
+    Ok(())
+}
+
+fn was_shown(finding: &ProposalFinding, context: &Context) -> bool {
+    let recall = || {
+        context
+            .profiles()
+            .ok()?
+            .recall::<bool>(&context.profile().ok()?, &record_file(finding))
+            .ok()?
+    };
+    recall() == Some(true)
+}
+
+fn record_file(finding: &ProposalFinding) -> String {
+    let digest = hex::encode(crypto::sha256(finding.text.as_bytes()));
+    format!("warned-{}.json", digest.get(..DIGEST_CHARS).unwrap_or_default())
 }
 
 /// Prints one line for each finding that the caller has not accepted. If a node has no TEE, the findings that follow from

@@ -1,6 +1,6 @@
-//! Prints a contract's checklist and the inbox's reminders, with the command for each task.
+//! Prints a contract's checklist and the caller's agenda, with the command for each task.
 
-use client::{ClientError, Names};
+use client::{Inbox, Names, with_shared_reads};
 use crypto::shell_word;
 use serde_json::{Value, json};
 use toolkit::{
@@ -9,29 +9,26 @@ use toolkit::{
     output::{Table, one_line, short},
 };
 use workflows::{
-    checklist::{self, Checklist, JobTask, Reminder, TaskAction},
-    jobs::{Run, blocked_runs},
+    decisions::Subject,
+    jobs::Run,
+    tasks::{Agenda, Checklist, JobTask, ListedTask, QueryTask, Task, TaskAction},
 };
 
 use super::restart::describe_pending_confirmations;
 use crate::context::{Context, Session};
 
+pub(crate) const SETTLED: &str = "nobody needs to act\n";
+
 pub(crate) async fn show_checklist(contract: &str, session: &Session, context: &Context) -> Result {
-    let (members, restart) = tokio::try_join!(session.members(), session.resume_status())?;
-    let names = Names::new(&members);
-    let checklist = Checklist::read(session, contract, &members, &names).await?;
-    let blocked = match Run::list_blocked(session, contract).await {
-        // A draft has no runs, and not every caller can list them.
-        Err(ClientError::Refused { status: 400..500, .. }) => Vec::new(),
-        runs => runs?,
+    let reading = async {
+        let members = session.members().await?;
+        let checklist = Checklist::read(session, contract, &members, &Names::new(&members)).await?;
+        Ok((MemberDirectory::new(members), checklist))
     };
-    let mut value = json!(checklist);
-    if let Some(fields) = value.as_object_mut() {
-        fields.insert(
-            "blockedRuns".into(),
-            blocked.iter().map(|run| run.to_json(&names)).collect(),
-        );
-    }
+    // The inbox also has the caller's decisions on documents whose IDs do not start with the contract's.
+    let inbox = async { Ok(session.recent_inbox().await.unwrap_or_default()) };
+    let reading = async { tokio::try_join!(Box::pin(reading), session.resume_status(), Box::pin(inbox)) };
+    let ((people, checklist), restart, inbox) = with_shared_reads(reading).await?;
     let mut table = Table::pairs();
     for step in &checklist.steps {
         let mark = match (step.is_done, checklist.is_current(step)) {
@@ -41,101 +38,150 @@ pub(crate) async fn show_checklist(contract: &str, session: &Session, context: &
         };
         table.pair(&format!("{mark} {}", step.kind.label()), one_line(&step.summary));
     }
-    let mut text = format!("{table}\n");
-    let restart = restart.and_then(|status| describe_pending_confirmations(&status, &MemberDirectory::new(members)));
-    if let Some(awaited) = &restart {
-        text += &format!(
-            "the service has restarted, and is {awaited}\n  {}\n",
-            context.command("member confirm-restart")
-        );
+    let mut open = String::new();
+    if let Some(awaited) = restart.and_then(|status| describe_pending_confirmations(&status, &people)) {
+        let confirm = context.command("member confirm-restart");
+        open += &format!("the service has restarted, and is {awaited}\n  {confirm}\n");
     }
     if let Some(obstacle) = &checklist.obstacle {
-        text += &format!("{}\n", one_line(obstacle));
+        open += &format!("{}\n", one_line(obstacle));
     }
-    text.extend(
-        blocked
+    let blocked = checklist.blocked_runs.iter();
+    open.extend(blocked.map(|run| describe_blocked(run, people.names(), session, context)));
+    let suggest = |task| Suggestion::new(task, Some(contract), session, context);
+    for task in &checklist.tasks {
+        let Suggestion { command, is_mine, .. } = suggest(task);
+        let turn = if is_mine { "your turn" } else { "next" };
+        let head = format!("{turn} ({}): {}", task.who, task.action.instruction());
+        open += &format!("{}\n  {command}\n", one_line(&head));
+    }
+    let is_listed = |subject: &Subject| {
+        checklist
+            .tasks
             .iter()
-            .map(|run| describe_blocked(run, &names, session, context)),
-    );
-    if let Some(task) = &checklist.next {
-        let is_mine = session.me().is_some_and(|me| task.is_for(me));
-        let mut words = command(&task.action, contract);
-        if let TaskAction::Review { result } = &task.action
-            && let Ok(Some(run)) = Run::read(session, contract, result).await
-        {
-            words += archive_arguments(&run).unwrap_or_default();
+            .any(|task| task.action.subject().as_ref() == Some(subject))
+    };
+    let items = inbox
+        .items
+        .iter()
+        .filter(|item| item.contract.as_deref() == Some(contract));
+    for subject in items.filter_map(Subject::of_item) {
+        if matches!(subject, Subject::Document(_)) && !is_listed(&subject) {
+            let command = context.command(&review_command(Some(contract), &subject));
+            open += &format!("your turn: approve or reject a document\n  {command}\n");
         }
+    }
+    let mut value = json!(checklist);
+    if let Some(fields) = value.as_object_mut() {
+        let blocked = checklist.blocked_runs.iter().map(|run| run.to_json(people.names()));
+        fields.insert("blockedRuns".into(), blocked.collect());
+        fields.insert(
+            "next".into(),
+            json!(checklist.tasks.first().map(|task| suggest(task).to_json())),
+        );
+        fields.insert(
+            "tasks".into(),
+            checklist.tasks.iter().map(|task| suggest(task).to_json()).collect(),
+        );
+    }
+    context.show(&value, || {
+        format!("{table}\n{}", if open.is_empty() { SETTLED } else { &open })
+    })
+}
+
+/// A task with the command that starts it.
+pub(crate) struct Suggestion<'a> {
+    task: &'a Task,
+    contract: Option<&'a str>,
+    command: String,
+    is_mine: bool,
+}
+
+impl<'a> Suggestion<'a> {
+    pub(crate) fn new(task: &'a Task, contract: Option<&'a str>, session: &Session, context: &Context) -> Self {
+        let is_mine = session.me().is_some_and(|me| task.is_for(me));
+        let words = command(&task.action, contract);
         // The caller's profile options would be wrong in another member's command.
         let command = if is_mine {
             context.command(&words)
         } else {
             format!("cgs {words}")
         };
-        let turn = if is_mine { "your turn" } else { "next" };
-        text += &format!(
-            "{turn} ({}): {}\n  {command}\n",
-            one_line(&task.who),
+        Self {
+            task,
+            contract,
+            command,
+            is_mine,
+        }
+    }
+
+    pub(crate) fn to_json(&self) -> Value {
+        let mut value = json!(self.task);
+        let more = json!({ "contract": self.contract, "command": self.command, "yours": self.is_mine });
+        toolkit::files::extend(&mut value, "", more);
+        value
+    }
+}
+
+/// Reads the caller's agenda. It is only advice, so a failure does not change the exit code.
+pub(crate) async fn agenda(session: &Session, context: &Context) -> Agenda {
+    Agenda::read(session).await.unwrap_or_else(|why| {
+        context.note(format!(
+            "warning: could not find the next steps of your contracts: {why}"
+        ));
+        Agenda::default()
+    })
+}
+
+/// Formats the caller's tasks that the inbox does not list, and its blocked runs.
+pub(crate) fn reminders(agenda: &Agenda, inbox: &Inbox, names: &Names, session: &Session, context: &Context) -> String {
+    let tasks = agenda.reminders(inbox).map(|listed| describe_own(listed, context));
+    let blocked = agenda
+        .own_blocked_runs()
+        .map(|run| describe_blocked(run, names, session, context));
+    tasks.chain(blocked).collect()
+}
+
+/// Formats whatever else keeps the collaborations from finishing: the tasks of others, their blocked runs, and stopped contracts.
+pub(crate) fn awaited(agenda: &Agenda, names: &Names, session: &Session, context: &Context) -> String {
+    let blocked = agenda
+        .blocked_runs
+        .iter()
+        .filter(|run| session.me() != Some(&run.question.by));
+    let blocked = blocked.map(|run| describe_blocked(run, names, session, context));
+    let describe = |ListedTask { contract, task }: &ListedTask| {
+        let line = format!(
+            "waiting{} for {} to {}",
+            place(contract.as_deref()),
+            task.who,
             task.action.instruction()
         );
-        if let Some(next) = value.get_mut("next").and_then(Value::as_object_mut) {
-            next.extend([
-                ("command".to_owned(), command.into()),
-                ("yours".to_owned(), is_mine.into()),
-            ]);
-        }
-    } else if checklist.obstacle.is_none() && blocked.is_empty() && restart.is_none() {
-        text += "nobody needs to act\n";
-    }
-    context.show(&value, || text)
-}
-
-/// Formats the caller's reminders. They are only advice, so they never appear in JSON or change the exit code.
-pub(crate) async fn reminders(session: &Session, context: &Context) -> String {
-    if context.output.is_json() || session.me().is_none() {
-        return String::new();
-    }
-    let reading = async {
-        let members = session.members().await?;
-        let names = Names::new(&members);
-        let reminders = checklist::reminders(session, &members, &names).await?;
-        let mut text: String = reminders.iter().map(|reminder| describe(reminder, context)).collect();
-        if let Some(me) = members
-            .iter()
-            .find(|member| session.me() == Some(member.id.as_str()) && member.decides())
-        {
-            let blocked = blocked_runs(session, &me.id).await?;
-            text.extend(
-                blocked
-                    .iter()
-                    .map(|run| describe_blocked(run, &names, session, context)),
-            );
-        }
-        client::Result::<String>::Ok(text)
+        format!("{}\n", one_line(&line))
     };
-    match reading.await {
-        Ok(text) => text,
-        Err(why) => {
-            context.note(format!(
-                "warning: could not find the next steps of your contracts: {why}"
-            ));
-            String::new()
-        }
-    }
+    let stalled = agenda
+        .stalled
+        .iter()
+        .map(|(contract, why)| format!("{}\n", one_line(&format!("{contract} is stopped: {why}"))));
+    agenda.awaited().map(describe).chain(blocked).chain(stalled).collect()
 }
 
-fn describe(Reminder { contract, task }: &Reminder, context: &Context) -> String {
-    let contract = contract.as_deref().unwrap_or_default();
+fn describe_own(ListedTask { contract, task }: &ListedTask, context: &Context) -> String {
+    let contract = contract.as_deref();
     let (head, words) = match &task.action {
         TaskAction::Join { member } => (
             format!("{} has not joined yet: check that it has its invitation", task.who),
             format!("member invite {} --file invitation.json", short(member)),
         ),
         action => (
-            format!("your turn in {contract}: {}", action.instruction()),
+            format!("your turn{}: {}", place(contract), action.instruction()),
             command(action, contract),
         ),
     };
     format!("{}\n  {}\n", one_line(&head), context.command(&words))
+}
+
+fn place(contract: Option<&str>) -> String {
+    contract.map(|contract| format!(" in {contract}")).unwrap_or_default()
 }
 
 fn describe_blocked(run: &Run, names: &Names, session: &Session, context: &Context) -> String {
@@ -158,15 +204,38 @@ pub(crate) fn archive_arguments(run: &Run) -> Option<&'static str> {
     run.is_stored_on_host.then_some(" ENCRYPTED_FILE --to DIR")
 }
 
+/// Returns the arguments of the command that shows one decision.
+pub(crate) fn review_command(contract: Option<&str>, subject: &Subject) -> String {
+    let name = subject.name(contract);
+    // A name that another member has chosen must not become an option, so the command then selects more.
+    let words = contract
+        .into_iter()
+        .chain([name])
+        .take_while(|word| !word.starts_with('-'));
+    words.fold("review".to_owned(), |command, word| {
+        format!("{command} {}", shell_word(word))
+    })
+}
+
 /// Returns the arguments of the command that starts an action. Words in capitals are placeholders.
-fn command(action: &TaskAction, contract: &str) -> String {
-    let contract = shell_word(contract);
+fn command(action: &TaskAction, contract: Option<&str>) -> String {
+    if let Some(subject) = action.subject() {
+        return review_command(contract, &subject);
+    }
+    let contract = shell_word(contract.unwrap_or_default());
     match action {
         TaskAction::Join { .. } => "join INVITATION".into(),
         TaskAction::ProposeText => format!("contract show {contract}"),
-        TaskAction::Vote { proposal } => format!("proposal show {}", shell_word(short(proposal))),
+        TaskAction::Vote { proposal, .. } => format!("proposal show {}", shell_word(short(proposal))),
         TaskAction::ProposePolicy => format!("policy propose {contract} --help"),
-        TaskAction::PublishTable { has_purpose: false, .. } => "table publish --help".into(),
+        TaskAction::PublishTable {
+            has_purpose: false,
+            trusted_host,
+        } => {
+            let permission = if *trusted_host { " --allow-trusted-host" } else { "" };
+            format!("data provide {contract} PATH --table{permission}")
+        }
+        // The owner of such a table holds its key.
         TaskAction::AllowTrustedHost {
             tables: true,
             has_purpose: false,
@@ -186,6 +255,7 @@ fn command(action: &TaskAction, contract: &str) -> String {
             trusted_host,
             answers,
             jobs,
+            has_purpose,
         } => {
             let key = if *trusted_host {
                 " --trusted-host-key KEY --data-dir DIR"
@@ -193,16 +263,27 @@ fn command(action: &TaskAction, contract: &str) -> String {
                 ""
             };
             match jobs {
+                None | Some(JobTask::StartRunner) if *has_purpose => format!("room run {contract}"),
                 None if *answers => format!("room run {contract}{key} --answers"),
                 None => format!("room run {contract}{key} -- PROGRAM"),
                 Some(JobTask::StartRunner) => format!("room run {contract}{key} --jobs"),
+                Some(JobTask::Propose) if *has_purpose => format!("job propose {contract} PATH --vote"),
                 Some(JobTask::Propose) => format!("job propose {contract} PATH --input OWNER/NAME"),
-                Some(JobTask::Approve { name, .. }) => format!("job show {contract} {}", shell_word(name)),
-                Some(JobTask::Run { name }) => format!("job run {contract} {}", shell_word(name)),
-                Some(JobTask::Follow) => format!("job list {contract}"),
+                Some(JobTask::ProposeAgain { name }) => {
+                    format!("job propose {contract} PATH --name {} --vote", shell_word(name))
+                }
+                Some(JobTask::Run { name }) => format!("job run {contract} {} --review", shell_word(name)),
+                Some(JobTask::Approve { .. } | JobTask::Follow) => format!("job list {contract}"),
             }
         }
-        TaskAction::Review { result } => format!("result review {contract} {}", shell_word(result)),
+        TaskAction::Query { queries } => match queries {
+            QueryTask::Propose => format!("query propose {contract} PATH --vote"),
+            QueryTask::Run { name } if !name.starts_with('-') => {
+                format!("query run {contract} {} --review", shell_word(name))
+            }
+            QueryTask::Run { .. } | QueryTask::Follow => format!("query list {contract}"),
+        },
+        TaskAction::CarryOver { .. } | TaskAction::Approve { .. } | TaskAction::Review { .. } => "review".into(),
         TaskAction::GiveConsent => format!("consent give {contract}"),
     }
 }

@@ -217,6 +217,13 @@ fn record_file_name(how: &str, noun: &str, id: &str) -> String {
     format!("{how}-{}.json", digest.get(..32).unwrap_or_default())
 }
 
+/// Records that the profile's user has been shown a proposal, with the texts that it contains.
+pub(crate) fn record_proposal(id: &str, actions: &[Action], session: &Session, context: &Context) -> Result {
+    ReviewText::for_proposal(id, &json!(actions)).record_read(session, context)?;
+    let mut texts = actions.iter().filter_map(ReviewText::from_action);
+    texts.try_for_each(|text| text.record_read(session, context))
+}
+
 /// Returns an error if a proposal contains text that the profile has not reviewed. A contract or document can be
 /// reviewed with its own `show` command, whereas other texts are reviewed as part of the proposal.
 pub(crate) fn check(id: &str, actions: &[Action], session: &Session, context: &Context) -> Result {

@@ -1,7 +1,7 @@
 //! Shared logic for creating proposals and casting ballots.
 
 mod action_summary;
-mod key_facts;
+mod changes;
 mod proposing;
 
 use std::collections::BTreeSet;
@@ -24,7 +24,7 @@ use crate::{
     },
 };
 use action_summary::{proposed_terms, truncate_lines};
-pub(crate) use key_facts::{KeyFacts, format_replacement};
+pub(crate) use changes::{format_changes, format_replacement, note_changes, summarise_changes};
 pub(crate) use proposing::{
     ProposalOutcome, ProposeOptions, decided_removals, finish, print_findings, propose, propose_action,
     propose_with_personal_data, submit_planned, warn_of_conflicts,
@@ -105,7 +105,6 @@ pub(crate) async fn cast(
         reject_reason_for_sealed_text(actions, session).await?;
     }
     let personal = CheckedPersonalData::fetch(id, actions, session).await?;
-    let mut known_people = None;
     if !context.output.is_json() {
         let people = MemberDirectory::new(session.members().await?);
         let request = workflows::request(actions, people.names()).to_string();
@@ -120,7 +119,6 @@ pub(crate) async fn cast(
             personal.text()
         );
         context.note(text.trim_end());
-        known_people = Some(people);
     }
     if !matches!(ballot, Ballot::Reject) {
         personal.require()?;
@@ -131,12 +129,24 @@ pub(crate) async fn cast(
             .filter_map(CheckedDeployment::warning)
             .for_each(|warning| context.note(warning));
     }
-    let after = match &reason.text {
+    submit(id, actions, ballot, reason.text.as_deref(), session, context).await
+}
+
+/// Signs and submits a ballot, and prints the proposal's resulting state.
+pub(crate) async fn submit(
+    id: &str,
+    actions: &[Action],
+    ballot: &Ballot,
+    reason: Option<&str>,
+    session: &Session,
+    context: &Context,
+) -> Result {
+    let after = match reason {
         None => session.vote(id, ballot).await,
         Some(reason) => session.vote_with_reason(id, ballot, reason).await,
     };
     let after = after.map_err(CliError::for_object("proposal show", short(id)))?;
-    let outcome = ProposalOutcome::from_actions(actions, known_people, after, session).await?;
+    let outcome = ProposalOutcome::from_actions(actions, after, session).await?;
     outcome.show(Map::from_iter([("actions".to_owned(), json!(actions))]), context)?;
     if outcome.proposal.state == "Accepted" {
         service_key::generate_accepted_keys(actions, session, context).await;
@@ -184,7 +194,7 @@ async fn details(
 
 /// Rejects a vote reason if the proposal concerns a contract with sealed text, because reasons are public and could
 /// reveal that text.
-async fn reject_reason_for_sealed_text(actions: &[Action], session: &Session) -> Result {
+pub(crate) async fn reject_reason_for_sealed_text(actions: &[Action], session: &Session) -> Result {
     let mut contracts = BTreeSet::new();
     for args in actions.iter().filter_map(|action| action.args.as_ref()) {
         let Some(id) = args.get("contractId").and_then(Value::as_str) else {

@@ -430,4 +430,10 @@ impl ChosenServices {
         }
         lines.iter().flat_map(|line| ["\n", line]).collect()
     }
+
+    /// Returns a few words that can replace [`Self::describe`] for an owner that has already chosen to trust the host.
+    pub fn label(&self) -> Option<String> {
+        let is_plain = self.allows_trusted_host && self.grant.key.is_none() && self.grant.stored.is_none();
+        is_plain.then(|| format!("{} can read the data", self.hosts.names()))
+    }
 }

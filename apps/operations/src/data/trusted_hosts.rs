@@ -73,7 +73,7 @@ impl TrustedHosts {
         )
     }
 
-    fn names(&self) -> String {
+    pub(super) fn names(&self) -> String {
         let names: Vec<String> = self
             .operators
             .iter()

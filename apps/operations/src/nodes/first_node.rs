@@ -1,10 +1,13 @@
-//! Prepares and starts the first node of a strict service, in steps that can be repeated after an interruption.
+//! Prepares, starts and stops the first node of a strict service, in steps that can be repeated after an interruption.
 
 use std::{
-    io,
+    fs, io,
     net::{SocketAddr, TcpListener},
     path::Path,
+    time::{Duration, Instant},
 };
+
+use rustix::process::{Pid, Signal, kill_process};
 
 use serde_json::Value;
 use toolkit::{
@@ -20,7 +23,9 @@ use super::{
 use crate::local_service::{LocalNode, write};
 
 /// The file in the node's directory that holds the ID of the background process.
-pub const PID_FILE: &str = "node.pid";
+const PID_FILE: &str = "node.pid";
+const LOG_FILE: &str = "node.log";
+const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Returns whether an earlier attempt has configured this node. Fails if the directory belongs to another node, or if
 /// the node could not be started or reached.
@@ -53,12 +58,8 @@ pub fn is_configured(node: &NewNode<'_>, founder: &FounderName, own_certificate:
         );
     }
     let configuration = files::json(&file)?;
-    let address = |name: &str| {
-        let value = configuration.pointer(&format!("/network/rpc_interfaces/primary_rpc_interface/{name}"));
-        value.and_then(Value::as_str).unwrap_or_default()
-    };
-    let [bound, known] = ["bind_address", "published_address"].map(address);
-    let requires_tee = configuration.pointer("/attestation/require_tee") == Some(&Value::Bool(true));
+    let [bound, known] = addresses(&configuration);
+    let requires_tee = requires_tee(&configuration);
     if bound != node.address || known != published || requires_tee != node.require_tee {
         bail!(
             "{} was created with --address {bound} --published-address {known}, for a node {} a TEE. Repeat the \
@@ -68,6 +69,92 @@ pub fn is_configured(node: &NewNode<'_>, founder: &FounderName, own_certificate:
         );
     }
     Ok(true)
+}
+
+/// Returns the address that the node listens on, and the one that it publishes.
+fn addresses(configuration: &Value) -> [&str; 2] {
+    ["bind_address", "published_address"].map(|name| {
+        let value = configuration.pointer(&format!("/network/rpc_interfaces/primary_rpc_interface/{name}"));
+        value.and_then(Value::as_str).unwrap_or_default()
+    })
+}
+
+fn requires_tee(configuration: &Value) -> bool {
+    configuration.pointer("/attestation/require_tee") == Some(&Value::Bool(true))
+}
+
+fn read_configuration(directory: &Path) -> Result<Value> {
+    let file = directory.join(CONFIG_FILE);
+    if !file.exists() {
+        return Err(argument!(
+            "{} is not a node's directory. Pass the directory that `cgs service create` has written",
+            directory.display()
+        ));
+    }
+    files::json(&file)
+}
+
+/// Starts the node in `directory` unless it is running. Returns its URL, and whether it had to be started.
+pub async fn start_again(directory: &Path) -> Result<(String, bool)> {
+    let configuration = read_configuration(directory)?;
+    if requires_tee(&configuration) {
+        bail!("this node must run in a TEE. Start it there, as you did the first time");
+    }
+    let [address, published_address] = addresses(&configuration);
+    let is_stopped = running_process(directory).is_none();
+    if is_stopped {
+        if is_in_use(address)? {
+            bail!(
+                "another program is listening on {address}, which the node needs. If that is this node, something else has started it"
+            );
+        }
+        start(&NewNode {
+            directory,
+            address,
+            published_address,
+            require_tee: false,
+        })
+        .await?;
+    }
+    Ok((format!("https://{published_address}"), is_stopped))
+}
+
+/// Stops the node in `directory`, and waits until it has exited. Returns whether it was running.
+pub async fn stop(directory: &Path) -> Result<bool> {
+    let configuration = read_configuration(directory)?;
+    let Some(process) = running_process(directory) else {
+        let [address, _] = addresses(&configuration);
+        if requires_tee(&configuration) || is_in_use(address)? {
+            bail!(
+                "no node that `cgs service` has started is running. If something else has started the node at {address}, stop it there"
+            );
+        }
+        return Ok(false);
+    };
+    kill_process(process, Signal::TERM).map_err(io::Error::from)?;
+    let deadline = Instant::now() + STOP_TIMEOUT;
+    while running_process(directory).is_some() {
+        if Instant::now() > deadline {
+            bail!(
+                "the node has not stopped within {} seconds. See {}",
+                STOP_TIMEOUT.as_secs(),
+                directory.join(LOG_FILE).display()
+            );
+        }
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+    Ok(true)
+}
+
+/// Returns the process in the directory's [`PID_FILE`], if it is that directory's node. After a reboot, another program can
+/// have the same ID.
+fn running_process(directory: &Path) -> Option<Pid> {
+    let id: i32 = files::text(&directory.join(PID_FILE)).ok()?.trim().parse().ok()?;
+    let process = Path::new("/proc").join(id.to_string());
+    let command = fs::read_to_string(process.join("cmdline")).ok()?;
+    let is_node = command.split_terminator('\0').skip(1).eq(NODE_ARGS);
+    let is_here = fs::read_link(process.join("cwd")).ok()? == directory.canonicalize().ok()?;
+    Pid::from_raw(id.max(0)).filter(|_| is_node && is_here)
 }
 
 /// Starts the node in the background unless it is running, and waits until it responds.
@@ -81,7 +168,7 @@ pub async fn start(node: &NewNode<'_>) -> Result {
             Err(address_in_use(node.address))
         };
     }
-    let process = Process::spawn(&NODE_ARGS, &node.directory.join("node.log"), None, true)?;
+    let process = Process::spawn(&NODE_ARGS, &node.directory.join(LOG_FILE), None, true)?;
     if let Some(id) = process.id() {
         write(&node.directory.join(PID_FILE), format!("{id}\n"))?;
     }

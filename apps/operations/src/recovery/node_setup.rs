@@ -232,7 +232,7 @@ fn find_source(request: SetupRequest<'_>, ledger: &Path, reporter: &Reporter) ->
     match (request.from, files::check_ledger(ledger).is_ok()) {
         (None, true) => Ok(None),
         (None, false) => Err(usage!(
-            "no ledger found in {}. Use --from to pass a copy, such as one created by `cgs ledger backup`. Any \
+            "no ledger found in {}. Use --from to pass a copy, such as one created by `cgs service backup`. Any \
              member may have a backup",
             ledger.display()
         )),

@@ -94,7 +94,7 @@ impl LedgerSource {
             return Err(match &self.backup {
                 Some((backup, recorded)) => CliError::DamagedCopy(format!(
                     "the backup in {} is damaged: it reached transaction {}, but has no ledger files now. Use \
-                     another copy, or run `cgs ledger backup` again if the service is running",
+                     another copy, or run `cgs service backup` again if the service is running",
                     backup.display(),
                     recorded.last
                 )),
@@ -232,7 +232,7 @@ fn contradiction(backup: &Path, recorded: &RecordedEnd, remains: &RecoverableSta
     let (found, remedy) = if remains.last.seqno < recorded.last.seqno {
         (
             format!("the ledger files end at transaction {}", remains.last),
-            "Use another copy, or run `cgs ledger backup` again if the service is running",
+            "Use another copy, or run `cgs service backup` again if the service is running",
         )
     } else {
         (

@@ -133,7 +133,7 @@ impl ExpiryAndLimitArgs {
     }
 
     /// Returns an error for a periodic limit without an expiry date, which the service would reject.
-    fn check_windows(&self, people: &MemberDirectory, me: Option<&str>) -> Result {
+    pub fn check_windows(&self, people: &MemberDirectory, me: Option<&str>) -> Result {
         if self.until.is_some() {
             return Ok(());
         }
@@ -160,7 +160,7 @@ impl ExpiryAndLimitArgs {
         ))
     }
 
-    fn is_empty(&self) -> bool {
+    pub fn is_empty(&self) -> bool {
         self.until.is_none() && self.limits.is_empty() && self.budgets.is_empty()
     }
 }

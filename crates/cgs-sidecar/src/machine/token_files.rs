@@ -10,7 +10,7 @@ use sidecar::{CleanRoom, TokenFile, TokenRequest};
 const FIRST_TOKEN_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Options for files with ID tokens.
-#[derive(Debug, clap::Args)]
+#[derive(Debug, Clone, clap::Args)]
 pub(crate) struct TokenFiles {
     /// Keep an up-to-date ID token in a file for cloud SDKs to read; can be repeated. Put the file on a tmpfs. Only the
     /// sidecar's user and --token-group can read it

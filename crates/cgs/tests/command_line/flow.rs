@@ -188,15 +188,8 @@ fn contract_is_amended_without_lost_updates_and_accepted() {
         "{text}"
     );
     let id = &proposed["proposal"]["proposalId"].as_str().unwrap()[..8];
-    // Each suggested vote command must work when copied, so `--accept` and `--reject` are on separate lines.
     let shown = founder.run_line("--profile me contract show trial").expect_exit(0);
-    for choice in ["--accept", "--reject"] {
-        let vote = |line: &str| line.contains(&format!(": cgs --profile me contract vote trial --proposal {id}"));
-        assert!(
-            shown.lines().any(|line| vote(line) && line.ends_with(choice)),
-            "{shown}"
-        );
-    }
+    assert!(shown.contains(&format!("next: cgs --profile me review {id}")), "{shown}");
     assert!(
         ada.run_line(&format!("proposal show {id}"))
             .expect_exit(0)

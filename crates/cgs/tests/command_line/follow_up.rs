@@ -24,7 +24,8 @@ fn follow(person: &TestUser, options: &str, name: &str) {
         .paste(&format!("cgs {options} contract create {name} --file trial.json"))
         .expect_exit(0);
     let proposed = person.paste(command(&created, "next: ")).expect_exit(0);
-    let voted = person.paste(command(&proposed, "they can vote with: ")).expect_exit(0);
+    let reviewed = person.paste(command(&proposed, "they can vote with: ")).expect_exit(0);
+    let voted = person.paste(command(&reviewed, "to approve: ")).expect_exit(0);
     assert!(voted.contains("is Accepted"), "{voted}");
     let shown = person
         .paste(&format!("cgs {options} contract show {name}"))

@@ -7,19 +7,17 @@ use std::process::Command;
 use crate::support::{CGS, shell::run};
 
 #[test]
-fn help_groups_commands_and_shows_where_to_start() {
+fn help_lists_everyday_commands_and_shows_where_to_start() {
     let expected = [
-        "<COMMAND>\n\nA collaboration, step by step:\n  cgs service create ",
-        "\nGet started:\n  demo ",
-        "\nContracts:\n",
-        "\nData and queries:\n",
-        "\nClean rooms:\n",
-        "\nMembership:\n",
-        "\nOperations:\n",
-        "\nAudit:\n",
+        "<COMMAND>\n\nCommands:\n  demo ",
+        "\n  status ",
+        "\n  review ",
+        "\n  query ",
+        "`cgs help operate`",
+        "`cgs help workloads`",
+        "`cgs help all`",
         "--verbose",
         "`cgs demo`",
-        "`cgs dev`",
         "\"Run a pilot\"",
     ];
     let cases: [(&[&str], &str, i32); 5] = [
@@ -42,6 +40,21 @@ fn help_groups_commands_and_shows_where_to_start() {
         }
         assert!(help.lines().all(|line| line.chars().count() <= 100), "{help}");
     }
+}
+
+#[test]
+fn specialist_commands_and_options_keep_their_help_and_completions() {
+    let output = |line: &str| {
+        let output = Command::new(CGS).args(line.split(' ')).output().unwrap();
+        assert!(output.status.success(), "{line}");
+        String::from_utf8(output.stdout).unwrap()
+    };
+    assert!(output("help workloads").contains("\n  dev "));
+    for (command, specialist) in [("contract", "\n  create "), ("data provide", "--follow-links")] {
+        assert!(!output(&format!("{command} --help")).contains(specialist));
+        assert!(output(&format!("{command} --help-all")).contains(specialist));
+    }
+    assert!(output("complete -- contract cre").starts_with("create"));
 }
 
 /// `grep -m1` and `head` close the pipe early, which must not fail scripts that set `pipefail`.

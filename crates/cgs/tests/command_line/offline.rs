@@ -19,7 +19,7 @@ fn person() -> (tempfile::TempDir, TestUser) {
 #[test]
 fn help_includes_tutorial_and_exit_codes() {
     let (_scratch, person) = person();
-    let help = person.run_line("--help").expect_exit(0);
+    let help = person.run_line("--help").expect_exit(0) + &person.run_line("help exit-codes").expect_exit(0);
     for part in [
         "cgs demo",
         "Run a pilot",

@@ -6,6 +6,6 @@
     reason = "a panic is the failure report of a test"
 )]
 
+mod earlier_forms;
 mod joining;
 mod organisation;
-mod tutorial;

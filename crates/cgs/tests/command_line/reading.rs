@@ -151,7 +151,7 @@ fn review_counts_for_users_other_profiles() {
     let shown = ada
         .run_line(&format!("--profile ada proposal show {policy}"))
         .expect_exit(0);
-    assert!(shown.contains("vote: cgs --profile ada proposal vote "), "{shown}");
+    assert!(shown.contains("vote: cgs --profile ada review "), "{shown}");
     assert!(accept(&ada, &policy).expect_exit(0).contains("is Open"));
 
     let rules = proposed(&founder, "constitution propose rules.js");

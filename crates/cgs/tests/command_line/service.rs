@@ -223,7 +223,7 @@ fn wrong_audit_arguments_produce_no_verdict() {
         .run_line("audit report part --service-cert node/service_cert.pem")
         .expect_exit(2);
     assert!(
-        part.contains("starts at transaction 5") && part.contains("cgs ledger backup"),
+        part.contains("starts at transaction 5") && part.contains("cgs service backup"),
         "{part}"
     );
 }

@@ -99,9 +99,9 @@ fn guessed_commands_suggest_correct_command() {
     let person = TestUser::new(scratch.path(), "profiles");
     for (typed, tip) in [
         ("init", "`cgs service create`"),
-        ("--profile ada vote --accept", "`cgs proposal vote`"),
+        ("--profile ada vote --accept", "`cgs review`"),
         ("consent revoke trial", "`cgs consent withdraw`"),
-        ("contracts approve trial", "`cgs contract vote`"),
+        ("contracts approve trial", "`cgs review`"),
         ("secret get trial key", "secrets are write-only"),
         ("get secret trial key", "secrets are write-only"),
     ] {

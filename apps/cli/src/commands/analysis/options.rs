@@ -1,4 +1,4 @@
-//! The options that `cgs analysis check` and `cgs analysis propose` share.
+//! The options that `cgs query try` and `cgs query propose` share.
 
 use std::{collections::BTreeMap, path::PathBuf};
 
@@ -76,7 +76,7 @@ impl AnalysisArgs {
     /// Formats `cgs analysis VERB` with these options.
     pub(super) fn command(&self, verb: &str, context: &Context) -> String {
         let file = shell_word(&self.file.to_string_lossy());
-        let mut words = format!("analysis {verb} {} {file}", shell_word(&self.contract));
+        let mut words = format!("query {verb} {} {file}", shell_word(&self.contract));
         for (flag, values) in [
             ("name", self.name.as_slice()),
             ("title", self.title.as_slice()),

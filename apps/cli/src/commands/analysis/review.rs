@@ -1,18 +1,18 @@
-//! Checks and explains a stored analysis for `cgs user-document`. This needs Python, but downloads nothing.
+//! Checks and explains a stored analysis for its approvers. This needs Python, but downloads nothing.
 
 use std::collections::BTreeMap;
 
-use client::{BudgetStatus, UserDocument};
+use client::UserDocument;
 use serde_json::Value;
 use toolkit::{
     dry_run::{AnalysisDryRun, AnalysisDryRunError},
     error::{Result, bail},
-    output::Table,
+    output::{Table, one_line},
 };
 use workflows::{
-    analyses::{Accuracy, Analysis, cost::amounts_of, engine_request},
+    analyses::{Accuracy, Analysis, engine_request},
     answers::{AnalysisText, Language, tables_of_analysis},
-    check::unless_refused,
+    decisions::DocumentDecision,
 };
 
 use super::text;
@@ -21,24 +21,22 @@ use crate::context::{Context, Session};
 type Descriptions = BTreeMap<String, tabular::Table>;
 
 /// Adds what an analysis counts, its caveats and its margins of error to `table`. Adds nothing for other documents.
-pub(crate) fn explain(data: &Value, tables: &Descriptions, table: &mut Table) {
+fn explain(data: &Value, tables: &Descriptions, table: &mut Table) {
     let Some(analysis) = Analysis::from_document(data) else {
         return;
     };
     text::add_facts(table, &ask_engine(&analysis, tables).0);
 }
 
-/// Fetches the budgets that [`cost`] needs. An approver that cannot read them sees the amounts without a unit.
-pub(crate) async fn budgets(contract: &str, data: &Value, session: &Session) -> Result<Vec<BudgetStatus>> {
-    if amounts_of(data).is_none() {
-        return Ok(Vec::new());
+/// Adds everything that an approver must know about a document's data to `table`.
+pub(crate) fn describe(data: &Value, decision: &DocumentDecision, table: &mut Table) {
+    explain(data, &decision.tables, table);
+    if let Some(cost) = &decision.cost {
+        table.pair("cost", one_line(cost));
     }
-    Ok(unless_refused(session.budgets(contract).await)?.unwrap_or_default())
-}
-
-/// Describes what one answer charges. Returns `None` for a document that charges nothing.
-pub(crate) fn cost(data: &Value, budgets: &[BudgetStatus], tables: &Descriptions) -> Option<String> {
-    text::cost(&amounts_of(data)?, budgets, tables.values())
+    for (label, warning) in &decision.warnings {
+        table.pair(label, warning);
+    }
 }
 
 /// Refuses an analysis that no clean room can run. For the languages before `people_3`, only a strict profile refuses,

@@ -20,7 +20,7 @@ use crate::{
     support::{
         draft::TextTarget,
         gate::AcceptArgs,
-        voting::{self, KeyFacts, ProposalOutcome, ProposeOptions},
+        voting::{self, ProposalOutcome, ProposeOptions},
     },
 };
 
@@ -68,7 +68,7 @@ pub(crate) async fn run(args: &ApplyArgs, context: &Context) -> Result {
             };
             for (entry, has_say) in planned.open_entries(me) {
                 if has_say && args.proposing.votes() && matches!(entry.step, Step::Propose | Step::InVote(_)) {
-                    KeyFacts::fetch(&entry.actions, session).await?.note(context);
+                    voting::note_changes(&entry.actions, session, context).await?;
                 }
             }
             let proposer = CommandProposer { session, context };

@@ -19,9 +19,11 @@ use workflows::{
     },
 };
 
+use workflows::decisions::ProposalChanges;
+
 use crate::{
     context::{Context, Session},
-    support::voting::{KeyFacts, format_all_terms},
+    support::voting::{format_all_terms, format_changes},
 };
 
 /// Maximum size of a plan formatted as a comment, in bytes. GitHub allows 65,536 characters.
@@ -114,7 +116,7 @@ impl ConsortiumPlan {
             let formatted = format_all_terms(&entry.actions, session, &comparison.people).await?;
             let mut text: String = formatted.into_iter().map(|terms| terms.text).collect();
             if matches!(entry.step, Step::Propose | Step::InVote(_) | Step::Later(_)) {
-                text += KeyFacts::fetch(&entry.actions, session).await?.text().trim_start();
+                text += format_changes(&ProposalChanges::read(&entry.actions, session).await?).trim_start();
             }
             terms.push(text);
         }

@@ -275,13 +275,17 @@ fn next(now: &CurrentText, context: &Context) -> String {
     match now.state {
         ContractState::Draft => {
             format!(
-                "\nnext: {}",
+                "\nto see whether a vote has rejected it, and why: {}\nto discard it: {}\nnext: {}",
+                context.command(&format!("log --contract {id}")),
+                context.command(&format!("contract delete {id}")),
                 context.command(&format!("contract propose {id} --version {version}"))
             )
         }
         ContractState::Proposed => {
-            let vote = format!("contract vote {id} --proposal {}", short(&now.proposal));
-            format!("\nnext: {}", context.votes(&vote))
+            format!(
+                "\nnext: {}",
+                context.command(&format!("review {}", short(&now.proposal)))
+            )
         }
         ContractState::Accepted => {
             format!(

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use client::{Action, Member, SealedText};
+use client::{Action, ClientError, Member, SealedText};
 use operations::{
     policy_input::InitialPolicyArgs,
     terms::args::{ExpiryAndLimitArgs, TermsArgs},
@@ -20,6 +20,7 @@ use workflows::{
     terms::extension::{ContractExtension, LargerBudget, NewPartyId},
 };
 
+use super::preset::PresetArgs;
 use crate::{
     commands::policy::{initial_actions, read_operator},
     context::{Context, Session},
@@ -27,6 +28,7 @@ use crate::{
         deployment_check,
         draft::{AtVersion, TextTarget},
         gate::AcceptArgs,
+        operator_key::OperatorKey,
         voting::{self, ProposeOptions},
     },
 };
@@ -41,18 +43,30 @@ pub(super) async fn details(args: &TermsArgs, session: &Session, context: &Conte
     })
 }
 
-/// Propose the current draft for a vote
+/// Propose a contract to its parties
 ///
-/// If the contract has terms, you can include its attestation policy in the same proposal.
+/// With --file, the terms follow from the owners. You and they are the parties and receive the results.
+/// Every owner must approve each result, and the member that hosts the service's nodes reads it last.
+/// A contract for queries also gets a privacy budget. The parties then decide with `cgs review`.
+///
+///   cgs contract propose study --file study.md --for jobs --owner ada --owner birch --host-here --vote
+///
+/// For other terms, first write a draft with `cgs contract create`. If the draft has terms, you can
+/// include its attestation policy in the same proposal.
 ///
 ///   cgs contract propose trial --version 2.35 --vote
-///   cgs contract propose trial-2 --container-policy template.json --vote
-///   cgs contract propose pilot --trusted-host operator.key.pub --operator Helio --vote
+///   cgs contract propose trial --container-policy template.json --vote
+///   cgs contract propose trial --trusted-host operator.key.pub --operator Helio --vote
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
 pub(crate) struct ProposeArgs {
     /// Contract ID
     id: String,
+    #[command(flatten)]
+    preset: PresetArgs,
+    /// Run the clean rooms on this machine, without a TEE, so that you can read all data that they receive
+    #[arg(long, conflicts_with = "trusted_host")]
+    host_here: bool,
     #[command(flatten)]
     at: AtVersion,
     #[command(flatten)]
@@ -71,17 +85,36 @@ pub(crate) struct ProposeArgs {
 }
 
 pub(super) async fn propose(args: &ProposeArgs, session: &Session, context: &Context) -> Result {
+    args.accept.deposit(context, submit(args, session, context)).await
+}
+
+/// Returns the actions that set the contract's first attestation policy.
+async fn policy_actions(args: &ProposeArgs, session: &Session, context: &Context) -> Result<Vec<Action>> {
+    let mut policy = initial_actions(&args.policy, &args.id, session, context)?;
+    let operator = match (&args.trusted_host, &args.operator) {
+        (Some(file), Some(name)) => read_operator(file, name)?,
+        _ if args.host_here => {
+            let people = MemberDirectory::new(session.members().await?);
+            let name = people.name(session.me().ok_or(ClientError::NoIdentity)?);
+            OperatorKey::find_or_create(&session.profile, context)?.operator(name)
+        }
+        _ => return Ok(policy),
+    };
+    policy.push(PolicyChange::for_trusted_host(&operator).action(&args.id));
+    Ok(policy)
+}
+
+async fn submit(args: &ProposeArgs, session: &Session, context: &Context) -> Result {
     let id = &args.id;
+    // A mistake in the policy must not leave a draft behind.
+    let policy = policy_actions(args, session, context).await?;
+    args.preset.create(id, session, context).await?;
     let target = TextTarget::new(TextKind::Contract, id, session, context);
     let contract = target.proposable(&args.at).await?;
     // Check here that a sealed contract can be deployed. Unsealed text is part of the proposal, and is checked along
     // with the proposal's actions.
     if contract.seal != workflows::Seal::None {
         deployment_check::warn_if_undeployable(id, &contract.data, context);
-    }
-    let mut policy = initial_actions(&args.policy, id, session, context)?;
-    if let (Some(file), Some(name)) = (&args.trusted_host, &args.operator) {
-        policy.push(PolicyChange::for_trusted_host(&read_operator(file, name)?).action(id));
     }
     if !policy.is_empty() && contract.terms.is_none() {
         bail!(
@@ -90,16 +123,14 @@ pub(super) async fn propose(args: &ProposeArgs, session: &Session, context: &Con
         );
     }
     let actions: Vec<Action> = contract.action().into_iter().chain(policy).collect();
-    args.accept
-        .deposit(context, voting::propose(session, context, &actions, args.proposing))
-        .await
+    voting::propose(session, context, &actions, args.proposing).await
 }
 
 /// Propose extending an accepted contract
 ///
 /// You can postpone the expiry date, raise key release limits, increase budgets, transfer a party's
 /// role to another member, or add a first reviewer. All parties must agree. Any other change requires
-/// a new contract; see `cgs contract create --replaces`.
+/// a new contract; see `cgs contract amend`.
 ///
 /// A party that renews its certificate remains a party. Use --new-id to transfer a party's role to a
 /// different member, who must also agree. That member then votes, reviews and receives results in the
@@ -114,9 +145,9 @@ pub(super) async fn propose(args: &ProposeArgs, session: &Session, context: &Con
 #[command(verbatim_doc_comment)]
 pub(crate) struct ExtendArgs {
     /// Contract ID
-    id: String,
+    pub(super) id: String,
     #[command(flatten)]
-    ends: ExpiryAndLimitArgs,
+    pub(super) ends: ExpiryAndLimitArgs,
     /// Transfer a party's role to another member; can be repeated
     #[arg(long = "new-id", value_name = "PARTY=MEMBER")]
     parties: Vec<String>,
@@ -125,7 +156,7 @@ pub(crate) struct ExtendArgs {
     #[arg(long = "first-reviewer", value_name = "MEMBER")]
     first: Vec<String>,
     #[command(flatten)]
-    proposing: ProposeOptions,
+    pub(super) proposing: ProposeOptions,
 }
 
 pub(super) async fn extend(args: &ExtendArgs, session: &Session, context: &Context) -> Result {
@@ -154,7 +185,7 @@ pub(super) async fn extend(args: &ExtendArgs, session: &Session, context: &Conte
     let action = extension.to_action();
     if action.args == Some(json!({ "contractId": args.id })) {
         return Err(argument!(
-            "nothing to extend: specify a later expiry date (--until), a higher limit (--limit), a larger budget \
+            "nothing to change: specify a later expiry date (--until), a higher limit (--limit), a larger budget \
              (--budget), a party's new ID (--new-id) or a first reviewer (--first-reviewer)",
         ));
     }

@@ -5,6 +5,7 @@ mod queries;
 
 use std::path::{Path, PathBuf};
 
+use client::with_shared_reads;
 use operations::data::{
     Original, column_check,
     provide::{self, Content, CurrentData, Handling, Provided, Request, Source, Wish},
@@ -20,12 +21,14 @@ use toolkit::{
     members::MemberDirectory,
     output::{confirmation, one_line},
 };
-use workflows::{jobs::StoppedJob, owner_store::ProfileStore, purpose::Purpose, tables::data_name};
+use workflows::{
+    jobs::StoppedJob, owner_store::ProfileStore, purpose::Purpose, risks::RiskQuestion, tables::data_name,
+};
 
 use super::services::{KeyOptions, OutputOptions};
 use crate::{
     context::{Context, Session},
-    support::gate::AcceptArgs,
+    support::gate::{self, AcceptArgs},
 };
 
 /// Arguments of `cgs data provide`.
@@ -120,9 +123,8 @@ pub(super) async fn run(args: &ProvideArgs, context: &Context) -> Result {
     let name = args.data_name(&source)?;
     context
         .online(async |session| {
-            args.risks
-                .deposit(context, send(args, &name, source, session, context))
-                .await
+            let sending = with_shared_reads(Box::pin(send(args, &name, source, session, context)));
+            args.risks.deposit(context, sending).await
         })
         .await
 }
@@ -165,7 +167,12 @@ async fn read(
 }
 
 /// Asks on a terminal for the permission without which no clean room could read the data.
-async fn ask_about_trusted_hosts(key: &mut KeyChoices, current: &CurrentData, session: &Session) -> Result {
+async fn ask_about_trusted_hosts(
+    key: &mut KeyChoices,
+    current: &CurrentData,
+    session: &Session,
+    context: &Context,
+) -> Result {
     if key.trusted_host.is_some() || !confirmation::has_terminal() {
         return Ok(());
     }
@@ -173,11 +180,11 @@ async fn ask_about_trusted_hosts(key: &mut KeyChoices, current: &CurrentData, se
     let hosts = TrustedHosts::read(session, contract).await?;
     let secret = format!("{}_{}", session.me().unwrap_or_default(), current.name);
     if hosts.is_permission_needed() && !session.trusted_host_secrets(contract).await?.contains(&secret) {
-        let question = format!(
-            "the contract admits only trusted hosts, where no hardware protects your data. Allow it to be read by {}?",
+        let cause = format!(
+            "no hardware protects your data in this contract's clean rooms, so it can be read by {}",
             hosts.describe()
         );
-        key.trusted_host = confirmation::ask(&question)?.filter(|is_allowed| *is_allowed);
+        key.trusted_host = gate::ask(RiskQuestion::CleanRoomHost, &[&cause], context.output)?.then_some(true);
     }
     Ok(())
 }
@@ -192,12 +199,23 @@ fn warn_of_stopped_jobs(stopped: &[StoppedJob], context: &Context) {
 async fn send(args: &ProvideArgs, name: &str, source: Source, session: &Session, context: &Context) -> Result {
     let contract = &args.contract;
     let owner = context.owner(session)?;
-    let current = Box::pin(CurrentData::read(contract, name, &owner)).await?;
+    // Later steps need these facts too, and share the responses.
+    let others = async {
+        tokio::join!(
+            session.members(),
+            session.policy_status(contract),
+            session.owner_identity(contract)
+        )
+    };
+    let (current, _) = tokio::join!(Box::pin(CurrentData::read(contract, name, &owner)), Box::pin(others));
+    let current = current?;
     let mut key = args.key.choices(contract, session, context).await?;
+    // An option that allows a trusted host has not been explained by a question.
+    let is_brief = key.trusted_host.is_none() && !context.verbose;
     let (content, needs_confirmation) = Box::pin(read(args, source, &current, session, context)).await?;
     let stopped = Box::pin(current.stopped_jobs(&content, session)).await?;
     warn_of_stopped_jobs(&stopped, context);
-    ask_about_trusted_hosts(&mut key, &current, session).await?;
+    ask_about_trusted_hosts(&mut key, &current, session, context).await?;
     if (needs_confirmation || !stopped.is_empty()) && confirmation::ask("provide the data?")? == Some(false) {
         bail!("nothing was provided");
     }
@@ -260,7 +278,7 @@ async fn send(args: &ProvideArgs, name: &str, source: Source, session: &Session,
     context.show(&value, || {
         context.complete(&format!(
             "provided {me}/{name} to {contract}{summary}{}",
-            describe(&provided, &store)
+            describe(&provided, &store, is_brief)
         ))
     })
 }
@@ -297,19 +315,23 @@ async fn interrupted() {
     tokio::time::sleep(std::time::Duration::from_millis(500)).await;
 }
 
-fn describe(provided: &Provided, store: &ProfileStore) -> String {
+fn describe(provided: &Provided, store: &ProfileStore, is_brief: bool) -> String {
     let mut text = String::new();
     if let Some(parts) = &provided.parts {
         text += &format!(" ({} of {} files were new or changed)", parts.uploaded, parts.total);
     }
-    text += &provided.services.describe();
+    text += &match provided.services.label().filter(|_| is_brief) {
+        Some(label) => format!("; {label}"),
+        None => provided.services.describe(),
+    };
     if let ProfileStore::Folder(folder) = store {
-        text += "\nthe clean room's operator needs this encrypted data in its --data-dir:";
+        text += "\nthe clean room's operator needs this encrypted data in its directory:";
         for name in [&provided.object]
             .into_iter()
             .chain(provided.parts.as_ref().map(|parts| &parts.folder))
         {
-            text += &format!("\n  {}", folder.join(name).display());
+            let separator = if provided.parts.is_some() { "\n  " } else { " " };
+            text += &format!("{separator}{}", folder.join(name).display());
         }
     }
     if !provided.missing.is_empty() {

@@ -1,4 +1,4 @@
-//! `cgs job show` and `cgs job approve`.
+//! Shows a job to the owners of its inputs, and signs their decisions.
 //!
 //! An owner signs only a version that its profile has been shown, because any party can propose another version under
 //! the same name at any time.
@@ -12,7 +12,7 @@ use toolkit::{
     output::{confirmation, one_line, visible},
 };
 use workflows::jobs::{
-    ApprovalFacts, Baseline, Catalogue, FileChangeKind, JobVersion, VersionState, changed_facts, changed_files,
+    ApprovalFacts, Baseline, Catalogue, FileChangeKind, JobVersion, NewJob, VersionState, changed_facts, changed_files,
     visible_script,
 };
 
@@ -77,21 +77,68 @@ pub(super) async fn approve(args: &ApproveArgs, context: &Context) -> Result {
                 }
                 review.show_before_signing(args.unread.is_required(), session, context)?;
             }
-            let done = if args.reject {
-                version.reject(session, &version.digest, args.reason.as_deref()).await?;
-                "rejected"
-            } else {
-                version.decide(session, &version.digest, UserBallot::Accepted).await?;
-                "approved"
+            let (ballot, done) = match args.reject {
+                true => (UserBallot::Rejected, "rejected"),
+                false => (UserBallot::Accepted, "approved"),
             };
-            let after = JobVersion::read(session, &version.contract, &version.document.id).await?;
-            let after = after.as_ref().unwrap_or(version);
+            let after = &decide(version, ballot, args.reason.as_deref(), session).await?;
             context.show(&after.to_json(), || {
                 let next = text::next_step(after, session.me(), people, context);
                 format!("you {done} {}\n{next}", text::label(version))
             })
         })
         .await
+}
+
+/// Signs a decision on exactly this version, and returns the version's new state.
+async fn decide(
+    version: &JobVersion,
+    ballot: UserBallot,
+    reason: Option<&str>,
+    session: &Session,
+) -> Result<JobVersion> {
+    if ballot == UserBallot::Accepted {
+        version.decide(session, &version.digest, ballot).await?;
+    } else {
+        version.reject(session, &version.digest, reason).await?;
+    }
+    let after = JobVersion::read(session, &version.contract, &version.document.id).await?;
+    Ok(after.unwrap_or_else(|| version.clone()))
+}
+
+/// Signs the caller's decision on a job that it has just proposed as `version`, if that waits for the caller. Returns the
+/// version's new state.
+pub(super) async fn decide_own(
+    job: &NewJob,
+    version: &JobVersion,
+    ballot: UserBallot,
+    session: &Session,
+) -> Result<JobVersion> {
+    if version.definition != job.definition {
+        return Err(CliError::Conflict(format!(
+            "nothing was signed, because another party has changed {}",
+            text::label(version)
+        )));
+    }
+    match session.me().is_some_and(|me| version.awaits(me)) {
+        true => decide(version, ballot, None, session).await,
+        false => Ok(version.clone()),
+    }
+}
+
+/// Proposes a copy of a job, and signs the caller's decision on it. Returns what follows.
+pub(crate) async fn propose_and_decide(
+    job: &NewJob,
+    ballot: UserBallot,
+    session: &Session,
+    context: &Context,
+) -> Result<String> {
+    let after = decide_own(job, &job.propose(session).await?.version, ballot, session).await?;
+    let people = MemberDirectory::new(session.members().await?);
+    Ok(format!(
+        "Next, {}",
+        text::what_follows(&after, session.me(), &people, context)
+    ))
 }
 
 /// Records that the profile's user has been shown this version, or has written it.
@@ -185,6 +232,43 @@ impl JobReview {
         })
     }
 
+    pub(crate) fn version(&self) -> &JobVersion {
+        &self.version
+    }
+
+    /// Prints the code, the changes and the facts, and records that the user has read the job.
+    pub(crate) fn show_for_decision(&self, session: &Session, context: &Context) -> Result {
+        context.show(&(), || {
+            let code = text::brief_code(&text::label(&self.version), &self.version.definition);
+            let changes = self.baseline.as_ref().map(|baseline| self.changes(baseline));
+            let title = self
+                .version
+                .definition
+                .title
+                .as_ref()
+                .map(|title| format!("title: {}\n", one_line(title)));
+            code + &changes.unwrap_or_default()
+                + &title.unwrap_or_default()
+                + &text::decision_facts(&self.facts, &self.version.definition, context)
+        })?;
+        record_read(&self.version, session, context)
+    }
+
+    /// Signs a decision, and returns what follows.
+    pub(crate) async fn sign(
+        &self,
+        ballot: UserBallot,
+        reason: Option<&str>,
+        session: &Session,
+        context: &Context,
+    ) -> Result<String> {
+        let after = decide(&self.version, ballot, reason, session).await?;
+        Ok(format!(
+            "Next, {}",
+            text::what_follows(&after, session.me(), &self.people, context)
+        ))
+    }
+
     /// Prints the job and the next step, and records that the user has read the job.
     pub(crate) fn show(&self, session: &Session, context: &Context) -> Result {
         context.show(&self.to_json(), || {
@@ -229,16 +313,7 @@ impl JobReview {
 
     /// The files come first, so that long files cannot push the facts and warnings off the screen.
     fn to_text(&self) -> String {
-        let job = text::label(&self.version);
-        let mut parts = Vec::new();
-        for file in self.version.definition.source_files() {
-            let heading = match (file.is_main, &self.version.definition.job.main) {
-                (true, None) => format!("Script of {job}"),
-                (true, Some(main)) => format!("Script {main} of {job}"),
-                (false, _) => format!("File {}", file.path),
-            };
-            parts.push(format!("{heading}:\n{}", text::numbered(&file.text)));
-        }
+        let mut parts = vec![text::code(&text::label(&self.version), &self.version.definition)];
         parts.extend(self.baseline.as_ref().map(|baseline| self.changes(baseline)));
         let mut table = text::summary(&self.version, &self.people);
         table.append(&text::facts(&self.facts.facts));

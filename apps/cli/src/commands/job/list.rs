@@ -15,7 +15,7 @@ use workflows::{
 
 use super::text;
 use crate::{
-    commands::question::format_values,
+    commands::question::arguments::format_values,
     context::{Context, Session},
 };
 

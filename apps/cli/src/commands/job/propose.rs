@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use client::UserBallot;
 use serde_json::json;
 use toolkit::{
     error::{CliError, Result},
@@ -24,7 +25,7 @@ use crate::context::Context;
 /// Propose a script, a notebook or a project to the owners of its inputs
 ///
 /// Each input's owner must approve the exact script, inputs, parameter ranges, limits and number of
-/// runs. Proposing a job does not approve it, even if you own an input. Proposing a changed job under
+/// runs. If you own an input, add --vote to approve the job yourself. Proposing a changed job under
 /// the same name creates its next version. A syntax error or a missing library is refused. So is SQL
 /// that does not fit the shared columns of imported tables, or that joins keys of different types.
 ///
@@ -32,7 +33,7 @@ use crate::context::Context;
 /// for ever. Do not put secrets or data in them. The code consists of a notebook's code cells, and of
 /// a directory's Python files and whatever you add with --include.
 ///
-///   cgs job propose study wards.sql
+///   cgs job propose study wards.sql --vote
 ///   cgs job propose study train.py --input ada/patients --input birch/claims
 ///   cgs job propose study overlap.sql --input ada/patients --parameter youngest=18..90 --runs 5
 ///   cgs job propose study score.py --input ada/cases --code-input birch/model
@@ -90,6 +91,9 @@ pub(crate) struct ProposeArgs {
     store: StoreChoice,
     #[command(flatten)]
     limits: LimitArgs,
+    /// Also approve the job, if it reads your data
+    #[arg(long)]
+    vote: bool,
 }
 
 pub(super) async fn run(args: &ProposeArgs, context: &Context) -> Result {
@@ -136,6 +140,14 @@ pub(super) async fn run(args: &ProposeArgs, context: &Context) -> Result {
             if version.definition == job.definition {
                 approval::record_read(version, session, context)?;
             }
+            let mut summary = text::decision_facts(&facts, &job.definition, context);
+            let mut decided = None;
+            if args.vote {
+                // The author sees what it signs even if the signature fails.
+                context.note(std::mem::take(&mut summary).trim_end());
+                decided = Some(approval::decide_own(&job, version, UserBallot::Accepted, session).await?);
+            }
+            let version = decided.as_ref().unwrap_or(version);
             let mut value = version.to_json();
             files::extend(&mut value, "", json!({ "isNew": proposed.is_new, "notes": notes }));
             context.show(&value, || {
@@ -146,8 +158,7 @@ pub(super) async fn run(args: &ProposeArgs, context: &Context) -> Result {
                     format!("nothing was proposed, because {job} is identical")
                 };
                 let next = text::next_step(version, session.me(), &people, context);
-                let warnings = text::warnings(&facts);
-                format!("{done}\n\n{}\n{warnings}\n{next}", text::facts(&facts.facts))
+                format!("{done}\n{summary}{next}")
             })
         })
         .await

@@ -14,12 +14,16 @@ use workflows::jobs::{Catalogue, JobVersion, Run, RunStage, VersionState, list_m
 
 use super::{options::JobName, text};
 use crate::{
+    commands::review,
     context::{Context, Session},
     support::outage::despite_outage,
 };
 
 const MIN_POLL_INTERVAL: Duration = Duration::from_millis(50);
 const MAX_POLL_INTERVAL: Duration = Duration::from_secs(2);
+
+/// Time after which `--review` starts to report a run's progress.
+const PROGRESS_DELAY: Duration = Duration::from_secs(5);
 
 /// Time within which an idle runner normally starts a run.
 const START_HINT_DELAY: Duration = Duration::from_secs(10);
@@ -34,7 +38,7 @@ const START_HINT_DELAY: Duration = Duration::from_secs(10);
 /// was cancelled or was rejected, and 6 if --timeout passes first. If the run is blocked, the command says
 /// why and keeps waiting. Only the output shows whether the script succeeded.
 ///
-///   cgs job run study train --wait
+///   cgs job run study train --review
 ///   cgs job run study overlap --set youngest=60 --wait --timeout 600
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
@@ -45,10 +49,13 @@ pub(crate) struct RunArgs {
     #[arg(long = "set", value_name = "NAME=VALUE", value_parser = split_assignment)]
     values: Vec<(String, String)>,
     /// Wait until the output is ready for review
-    #[arg(long)]
+    #[arg(long, group = "waiting")]
     wait: bool,
+    /// Like --wait, and then review the output if it waits for you
+    #[arg(long, group = "waiting")]
+    review: bool,
     /// Stop waiting after this many seconds, without cancelling the run
-    #[arg(long, value_name = "SECONDS", requires = "wait")]
+    #[arg(long, value_name = "SECONDS", requires = "waiting")]
     timeout: Option<u64>,
 }
 
@@ -89,13 +96,22 @@ pub(super) async fn run(args: &RunArgs, context: &Context) -> Result {
                 text::label(&version)
             ));
             // A script must get the ID even if the wait fails. JSON output is one value, so it follows the wait.
-            if !context.output.is_json() {
+            if !context.output.is_json() && !args.review {
                 context.output.line(visible(&run.question.id))?;
             }
-            let waited = if args.wait {
+            let waits = args.wait || args.review;
+            let waited = if waits {
                 let timeout = args.timeout.map(Duration::from_secs);
                 let runners = version.definition.job.group_size();
-                wait(&mut run, runners, timeout, people.names(), session, context).await
+                wait(
+                    &mut run,
+                    (runners, args.review),
+                    timeout,
+                    people.names(),
+                    session,
+                    context,
+                )
+                .await
             } else {
                 Ok(())
             };
@@ -103,7 +119,11 @@ pub(super) async fn run(args: &RunArgs, context: &Context) -> Result {
                 context.output.json(&run.to_json(people.names()))?;
             }
             waited?;
-            report(&run, args.wait, &people, session, context)
+            let item = Some((contract.as_str(), run.question.id.as_str()));
+            if args.review && run.stage == RunStage::InReview && review::continue_with(item, session, context).await? {
+                return Ok(());
+            }
+            report(&run, waits, &people, session, context)
         })
         .await
 }
@@ -141,7 +161,7 @@ fn explain_pause(error: CliError, version: &JobVersion, names: &Names) -> CliErr
 /// Updates `run` until the runner has finished with it, or `timeout` has passed.
 async fn wait(
     run: &mut Run,
-    group_size: Option<u32>,
+    (group_size, is_quiet): (Option<u32>, bool),
     timeout: Option<Duration>,
     names: &Names,
     session: &Session,
@@ -162,7 +182,9 @@ async fn wait(
             _ if is_waiting => "waiting for a runner".to_owned(),
             _ => "the script is running".to_owned(),
         };
-        if reported.as_ref() != Some(&progress) {
+        // A run that ends at once needs no report of its progress.
+        let is_brief = is_quiet && run.blocked.is_none() && elapsed < PROGRESS_DELAY;
+        if reported.as_ref() != Some(&progress) && !is_brief {
             context.note(progress.as_str());
             reported = Some(progress);
         }

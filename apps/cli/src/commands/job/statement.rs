@@ -30,7 +30,7 @@ use crate::{
 /// Only the recipient of a private output can export a statement for it.
 ///
 ///   cgs job statement study train-3fa9c2d1 model.json --file model.statement.json
-///   cgs receipt verify model.statement.json --service-cert service_cert.pem --output-file model.json
+///   cgs result verify model.statement.json --service-cert service_cert.pem --output-file model.json
 ///
 /// The statement discloses the source files, the parameter values, the inputs' names and versions, and the
 /// members' IDs and certificates. It contains no other output file, no log and no key.

@@ -9,9 +9,17 @@ use toolkit::{
     members::MemberDirectory,
     output::{Table, one_line},
 };
-use workflows::jobs::{ApprovalFacts, Fact, JobVersion, Run, VersionState, WarningKind, list_members, visible_script};
+use workflows::jobs::{
+    ApprovalFacts, Fact, JobDefinition, JobVersion, Run, SourceFile, VersionState, WarningKind, list_members,
+    visible_script,
+};
 
-use crate::context::Context;
+use workflows::decisions::Subject;
+
+use crate::{
+    context::Context,
+    support::next_steps::{archive_arguments, review_command},
+};
 
 /// Returns a version's name in a sentence, such as `version 2 of the job train`.
 pub(crate) fn label(version: &JobVersion) -> String {
@@ -31,6 +39,20 @@ pub(super) fn numbered(script: &str) -> String {
     lines
         .map(|(line, number)| format!("  {number:>width$} | {}\n", visible_script(line)))
         .collect()
+}
+
+/// Formats all source files of a job, each under a heading. `label` is the job's name in a sentence.
+pub(super) fn code(label: &str, definition: &JobDefinition) -> String {
+    let format = |file: SourceFile| {
+        let heading = match (file.is_main, &definition.job.main) {
+            (true, None) => format!("Script of {label}"),
+            (true, Some(main)) => format!("Script {main} of {label}"),
+            (false, _) => format!("File {}", file.path),
+        };
+        format!("{heading}:\n{}", numbered(&file.text))
+    };
+    let files: Vec<String> = definition.source_files().into_iter().map(format).collect();
+    files.join("\n")
 }
 
 /// Formats a log or the content of an output file.
@@ -84,6 +106,29 @@ pub(super) fn facts(facts: &[Fact]) -> Table {
     table
 }
 
+/// Formats what an approval covers besides the code, followed by the warnings. Defaults need `--verbose`.
+pub(crate) fn decision_facts(approval: &ApprovalFacts, definition: &JobDefinition, context: &Context) -> String {
+    if context.verbose {
+        return format!("{}{}", facts(&approval.facts), warnings(approval));
+    }
+    let mut specific = approval.clone();
+    specific.warnings.retain(|warning| !warning.kind.is_general());
+    format!(
+        "{}note: {} For the defaults and details, add --verbose.\n{}",
+        facts(&approval.essentials(definition)),
+        ApprovalFacts::GENERAL_RISK,
+        warnings(&specific)
+    )
+}
+
+/// Like [`code`], but a single script needs no heading.
+pub(crate) fn brief_code(label: &str, definition: &JobDefinition) -> String {
+    match (definition.source_files().as_slice(), &definition.job.main) {
+        ([script], None) => numbered(&script.text),
+        _ => code(label, definition),
+    }
+}
+
 /// Formats the notes that apply to every job, followed by the warnings about this job, the gravest last.
 pub(super) fn warnings(facts: &ApprovalFacts) -> String {
     let format = |is_selected: fn(WarningKind) -> bool, prefix: &str| -> String {
@@ -100,23 +145,32 @@ pub(super) fn warnings(facts: &ApprovalFacts) -> String {
 
 /// Says what must happen to a version next, and who must do it.
 pub(super) fn next_step(version: &JobVersion, me: Option<&str>, people: &MemberDirectory, context: &Context) -> String {
+    format!("next: {}", what_follows(version, me, people, context))
+}
+
+pub(super) fn what_follows(
+    version: &JobVersion,
+    me: Option<&str>,
+    people: &MemberDirectory,
+    context: &Context,
+) -> String {
     let contract = shell_word(&version.contract);
     let propose = || context.command(&format!("job propose {contract} SCRIPT --name {} …", version.name));
     match version.state {
         VersionState::Proposed => {
-            let approve = command("approve", version);
+            let approve = review_command(Some(&version.contract), &Subject::Document(version.document.id.clone()));
             let approve = own_or_other_command(&approve, me.is_some_and(|me| version.awaits(me)), context);
             let owners = names(&version.awaited, people);
-            format!("next: {owners} must read and approve the job: {approve}")
+            format!("{owners} must read and approve the job: {approve}")
         }
         VersionState::Approved if !version.paused_by.is_empty() => format!(
-            "next: {} must give consent again: cgs consent give {contract} --document {}",
+            "{} must give consent again: cgs consent give {contract} --document {}",
             names(&version.paused_by, people),
             shell_word(&version.document.id)
         ),
         VersionState::Approved if version.runs_left() == 0 => {
             format!(
-                "next: no runs are left. To request more, propose the job again: {}",
+                "no runs are left. To request more, propose the job again: {}",
                 propose()
             )
         }
@@ -125,10 +179,10 @@ pub(super) fn next_step(version: &JobVersion, me: Option<&str>, people: &MemberD
             let values: String = parameters
                 .map(|name| format!(" --set {}=VALUE", shell_word(name)))
                 .collect();
-            let run = context.command(&format!("{}{values} --wait", command("run", version)));
-            format!("next: the job is approved, so you can run it: {run}")
+            let run = context.command(&format!("{}{values} --review", command("run", version)));
+            format!("the job is approved, so you can run it: {run}")
         }
-        VersionState::Draft => format!("next: this version cannot run. To propose another: {}", propose()),
+        VersionState::Draft => format!("this version cannot run. To propose another: {}", propose()),
     }
 }
 
@@ -140,12 +194,12 @@ pub(crate) fn next_step_of_run(
     context: &Context,
 ) -> Option<String> {
     let arguments = format!("{} {}", shell_word(&run.contract), shell_word(&run.question.id));
-    let archive = crate::support::next_steps::archive_arguments(run);
+    let archive = archive_arguments(run);
     match run.result.as_ref()?.state {
         ResultState::Pending => {
             let is_mine = run.next_reviewers.iter().any(|reviewer| Some(reviewer.as_str()) == me);
             let review = own_or_other_command(
-                &format!("result review {arguments}{}", archive.unwrap_or_default()),
+                &review_command(Some(&run.contract), &Subject::Result(run.question.id.clone())),
                 is_mine,
                 context,
             );

@@ -29,7 +29,7 @@ const MAX_LISTED_FILES: usize = 5;
 /// a group of members with enough recovery shares could decrypt them. Protect the backup as you would
 /// other consortium documents.
 ///
-///   cgs ledger backup /backups/cgs
+///   cgs service backup /backups/cgs
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
 pub(crate) struct BackupArgs {

@@ -2,7 +2,11 @@
 
 use std::path::{Path, PathBuf};
 
-use client::custody::{Acknowledge, Acknowledged, RecoveryKey};
+use client::{
+    Member,
+    custody::{Acceptance, Acknowledge, Acknowledged, RecoveryKey},
+    with_shared_reads,
+};
 use operations::recovery::rollback_notice;
 use serde_json::json;
 use signer::KeyReference;
@@ -15,7 +19,7 @@ use toolkit::{
 use super::spare;
 use crate::{
     context::{Context, Session},
-    support::gate::{self, AcceptArgs},
+    support::gate::{self, StandingRisks},
 };
 
 const KEEP_DATA_KEYS_NOTE: &str = "note: keep your own copy of every data key. The service never returns a key, and \
@@ -75,7 +79,7 @@ pub(crate) struct AcknowledgeArgs {
     #[arg(long, value_name = "FILE")]
     encryption_key: Option<PathBuf>,
     #[command(flatten)]
-    risks: AcceptArgs,
+    risks: StandingRisks,
 }
 
 pub(crate) async fn acknowledge(args: &AcknowledgeArgs, context: &Context) -> Result {
@@ -87,14 +91,13 @@ pub(crate) async fn acknowledge(args: &AcknowledgeArgs, context: &Context) -> Re
     run(&args, context).await
 }
 
-/// Activates a strict profile's member and creates its spare key, skipping what an earlier attempt has done.
+/// Activates a strict profile's member, unless an earlier attempt has.
 pub(crate) async fn complete(
-    risks: &AcceptArgs,
+    risks: &StandingRisks,
     require_all_shares: bool,
+    members: &[Member],
     session: &Session,
-    context: &Context,
 ) -> Result {
-    let members = session.members().await?;
     // The acknowledgement fails for a member that became active without requiring all shares, so the option is never ignored.
     if require_all_shares
         || !members
@@ -110,9 +113,15 @@ pub(crate) async fn complete(
             require_all_shares,
             confirming,
         };
-        gate::warn(&accept(&args, session).await?.warnings, context);
+        // The verification has just shown the warnings.
+        accept(&args, session).await?;
     }
-    if let Some(spare) = create_first_spare_key(false, session, context).await? {
+    Ok(())
+}
+
+/// Creates a strict profile's spare key, unless an earlier attempt has.
+pub(crate) async fn complete_spare_key(session: &Session, context: &Context) -> Result {
+    if let Some(spare) = with_shared_reads(Box::pin(create_first_spare_key(false, session, context))).await? {
         spare.remarks().for_each(|remark| context.note(remark));
     }
     Ok(())
@@ -141,9 +150,9 @@ pub(crate) async fn run(args: &MemberActivateArgs, context: &Context) -> Result 
                 .await
                 .is_ok_and(|network| network.service_status == "Open");
             let next = if is_open {
-                "cgs proposal list"
+                "cgs status"
             } else {
-                "cgs service open, or cgs proposal list"
+                "cgs service open, or cgs status"
             };
             context.show(&value, || {
                 context.complete(&format!("acknowledged state {digest}\nnext: {next}"))
@@ -169,7 +178,9 @@ async fn create_first_spare_key(
     session: &Session,
     context: &Context,
 ) -> Result<Option<spare::RegisteredSpareKey>> {
-    let keys = session.members_keys().await?.unwrap_or_default();
+    // The registration needs the members too.
+    let (keys, _) = tokio::join!(session.members_keys(), session.members());
+    let keys = keys?.unwrap_or_default();
     let has_spare = keys
         .iter()
         .any(|keys| session.me() == Some(&keys.member_id) && keys.spare_key.is_some());
@@ -227,7 +238,7 @@ async fn accept(args: &MemberActivateArgs, session: &Session) -> Result<Acknowle
         });
     };
     let mut request = Acknowledge::default()
-        .accept(args.confirming.risks.acceptance())
+        .accept(Acceptance::from_risks(&args.confirming.risks.accept))
         .require_all_shares(args.require_all_shares);
     if let Some(file) = &args.confirming.encryption_key {
         request = request.recovery_key(RecoveryKey::read(file)?);

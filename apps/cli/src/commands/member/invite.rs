@@ -3,16 +3,17 @@
 use std::{
     net::IpAddr,
     path::{Path, PathBuf},
+    time::Duration,
 };
 
-use client::{Action, Connection, Invitation};
+use client::{Action, Connection, Invitation, Proposal};
 use operations::{
     admission::{self, JoinRequest},
     proposals,
 };
 use serde_json::json;
 use toolkit::{
-    error::{Result, argument, bail},
+    error::{CliError, Result, argument, bail},
     files,
     members::MemberDirectory,
     output::{confirmation, short},
@@ -21,15 +22,17 @@ use workflows::join_request::RequestCode;
 
 use crate::{
     context::{Context, Session},
-    support::{gate::AcceptArgs, voting::ProposalOutcome},
+    support::{gate::AcceptArgs, outage::despite_outage, voting::ProposalOutcome},
 };
+
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Admit new members from their requests, and write their invitations
 ///
 /// A request is the file NAME.pem from `cgs join --name NAME` or the web UI. The file's name becomes the
 /// member's name. Call each sender, enter the code that they read to you, and read them the service's
 /// fingerprint. The command then proposes the members, votes for them and writes NAME-invitation.json
-/// for each. If other members must vote too, run it again after they have.
+/// for each. If other members must vote too, pass --wait, or run it again after they have.
 ///
 ///   cgs member invite ada.pem birch.pem
 ///   cgs member invite ada.pem --code 3b66-1790-7387-9f23-3c86-0749
@@ -56,6 +59,9 @@ pub(crate) struct InviteArgs {
     /// The service URL that the new member should use [default: the URL in your profile]
     #[arg(long)]
     url: Option<String>,
+    /// If other members must vote on the admission, wait until they have
+    #[arg(long, conflicts_with = "file")]
+    wait: bool,
     #[command(flatten)]
     risks: AcceptArgs,
 }
@@ -127,7 +133,12 @@ async fn invite_senders(requests: &[JoinRequest], args: &InviteArgs, session: &S
     if args.code.is_empty() {
         new.iter().try_for_each(|request| ask_for_code(request))?;
     }
-    let open = admission::admit(&new, session, context.reporter()).await?;
+    let mut open = admission::admit(&new, session, context.reporter()).await?;
+    if args.wait {
+        for proposal in std::mem::take(&mut open) {
+            wait_for_votes(proposal, session, context).await?;
+        }
+    }
 
     let people = MemberDirectory::new(session.members().await?);
     let mut lines = Vec::new();
@@ -152,6 +163,23 @@ async fn invite_senders(requests: &[JoinRequest], args: &InviteArgs, session: &S
     }
     let value = json!({ "fingerprint": fingerprint, "invitations": invitations, "openProposals": waiting });
     context.show(&value, || lines.join("\n"))
+}
+
+/// Waits until an admission is decided, and fails unless it is accepted.
+async fn wait_for_votes(mut proposal: Proposal, session: &Session, context: &Context) -> Result {
+    context.note(ProposalOutcome::fetch(session, proposal.clone()).await?.text(context));
+    let id = proposal.id.clone();
+    while proposal.is_open() {
+        tokio::time::sleep(POLL_INTERVAL).await;
+        proposal = despite_outage(Duration::MAX, context, || session.proposal(&id)).await?;
+    }
+    if proposal.state != "Accepted" {
+        return Err(CliError::NotAsExpected(format!(
+            "the proposal to admit the member is {}",
+            proposal.state
+        )));
+    }
+    Ok(())
 }
 
 fn ask_for_code(request: &JoinRequest) -> Result {
@@ -186,7 +214,7 @@ async fn invite_member(who: &str, file: &Path, args: &InviteArgs, session: &Sess
         format!("wrote the invitation for {} to {}", people.name(id), file.display())
     })?;
     context.note(format!(
-        "service fingerprint: {}\nthe new member logs in with: cgs login NAME --strict --invitation {} --member-cert \
+        "service fingerprint: {}\na member that asked with `cgs join --name` accepts it with `cgs join`. Any other logs in with: cgs login NAME --strict --invitation {} --member-cert \
          FILE --member-key FILE",
         session.connection().service().id(),
         crypto::shell_path(file.file_name().map_or(file, Path::new))

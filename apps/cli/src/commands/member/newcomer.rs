@@ -12,13 +12,16 @@ use toolkit::{
     error::{CliError, Result, argument, usage},
     files,
 };
-use workflows::join_request::RequestCode;
+use workflows::{join_request::RequestCode, risks::RiskQuestion};
 
 use super::{files::MemberKeyFiles, keygen};
-use crate::{context::Context, support::gate::AcceptArgs};
-
-/// The directory among the profiles in which the web UI also keeps keys.
-const KEYS_DIR: &str = ".keys";
+use crate::{
+    context::Context,
+    support::{
+        gate::{self, StandingRisks},
+        operator_key::keys_directory,
+    },
+};
 
 /// A member whose keys are kept beside the profiles, away from the files that it sends to others.
 #[derive(Debug)]
@@ -115,18 +118,17 @@ impl Newcomer {
     }
 }
 
-/// Fails unless the caller has chosen to trust the host of a node without a TEE (D69).
-pub(crate) fn require_trusted_host(accepted: &AcceptArgs) -> Result {
-    if accepted.risks().contains(&Risk::VirtualPlatform) {
-        return Ok(());
+/// Fails unless the caller trusts the host of a node without a TEE (D69). Returns the accepted risks, with that one.
+pub(crate) fn require_trusted_host(accepted: &StandingRisks, context: &Context) -> Result<StandingRisks> {
+    const CAUSE: &str = "without a TEE, whoever controls the node's machine can read all data and change everything";
+    let mut accepted = accepted.clone();
+    if !accepted.accept.contains(&Risk::VirtualPlatform) {
+        if !gate::ask(RiskQuestion::ServiceHosts, &[CAUSE], context.output)? {
+            return Err(argument!(
+                "{CAUSE}. To trust them, add --accept virtual-platform. To require a TEE, pass --image or --expect-host-data"
+            ));
+        }
+        accepted.accept.push(Risk::VirtualPlatform);
     }
-    Err(argument!(
-        "without a TEE, whoever controls the node's machine can read all data and change everything. To trust them, \
-         add --accept virtual-platform. To require a TEE, pass --image or --expect-host-data"
-    ))
-}
-
-fn keys_directory(context: &Context) -> Result<PathBuf> {
-    let directory = context.profiles()?.directory().join(KEYS_DIR);
-    std::path::absolute(&directory).map_err(CliError::file(&directory))
+    Ok(accepted)
 }

@@ -7,7 +7,7 @@ use toolkit::{
     files::extend,
 };
 
-use crate::{context::Context, support::gate::AcceptArgs};
+use crate::{context::Context, support::gate::StandingRisks};
 
 /// Vote to open a recovered service and submit your recovery share
 ///
@@ -51,7 +51,7 @@ pub(crate) struct MemberRecoverArgs {
     #[arg(long)]
     no_wait: bool,
     #[command(flatten)]
-    risks: AcceptArgs,
+    risks: StandingRisks,
 }
 
 pub(crate) async fn run(args: &MemberRecoverArgs, context: &Context) -> Result {
@@ -59,7 +59,7 @@ pub(crate) async fn run(args: &MemberRecoverArgs, context: &Context) -> Result {
         url: args.url.as_deref(),
         encryption_key: args.encryption_key.as_deref(),
         waits: !args.no_wait,
-        accepted: args.risks.risks(),
+        accepted: &args.risks.accept,
     };
     let contribution = contribute(request, &context.active_profile()?).await?;
     show(&contribution, context)?;

@@ -1,6 +1,6 @@
 use std::path::{Path, PathBuf};
 
-use client::Service;
+use client::{Service, with_shared_reads};
 use ledger::shares::Share;
 use operations::recovery::{
     drills::{RecoveryDrills, ShareHolder},
@@ -44,13 +44,22 @@ pub(super) async fn run(args: &MemberRehearseArgs, context: &Context) -> Result 
 
 /// Runs the caller's first drill, unless it has run one or has no share yet.
 pub(crate) async fn first(session: &Session, context: &Context) -> Result {
-    let done = session.recoveries().await?.rehearsals;
-    let members = session.members().await?;
-    let me = members.iter().find(|member| session.me() == Some(&member.id));
-    if me.is_some_and(|me| me.holds_share() && !done.contains_key(&me.id)) && session.is_open().await? {
-        drill(None, session, context).await?;
-    }
-    Ok(())
+    with_shared_reads(Box::pin(async {
+        // The drill itself fetches the share again if this request fails.
+        let (recoveries, members, is_open, _) = tokio::join!(
+            session.recoveries(),
+            session.members(),
+            session.is_open(),
+            session.encrypted_recovery_share()
+        );
+        let done = recoveries?.rehearsals;
+        let me = members?.into_iter().find(|member| session.me() == Some(&member.id));
+        if me.is_some_and(|me| me.holds_share() && !done.contains_key(&me.id)) && is_open? {
+            drill(None, session, context).await?;
+        }
+        Ok(())
+    }))
+    .await
 }
 
 async fn drill(key_file: Option<&Path>, session: &Session, context: &Context) -> Result {

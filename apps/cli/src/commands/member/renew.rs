@@ -91,7 +91,7 @@ async fn renew(args: &MemberRenewArgs, spare: Option<&SpareKey>, session: &Sessi
     let keys = service.members_keys().await?.ok_or_else(|| {
         CliError::usage(
             "this service runs a cgs version that does not support certificate renewal. Propose the new certificate \
-             with `cgs member add`, then run `cgs contract extend --new-id` for each contract",
+             with `cgs member add`, then run `cgs contract amend --new-id` for each contract",
         )
     })?;
     let me = match spare {

@@ -80,7 +80,7 @@ pub(super) async fn run(args: &NodeReplaceArgs, context: &Context) -> Result {
                     "node {} has taken over the service, and your profile trusts its new certificate. Keep an old node \
                      running until all clients have followed\nnext: {}",
                     short(node),
-                    context.command("ledger backup DIRECTORY")
+                    context.command("service backup DIRECTORY")
                 )
             });
         }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use client::{Action, Ballot, ClientError, Effect, LogEntry, Proposal, Write};
 use operations::proposals::{self, failure_reason};
 use serde::Serialize;
-use serde_json::{Value, json};
+use serde_json::Value;
 use toolkit::{
     error::Result,
     members::MemberDirectory,
@@ -15,6 +15,7 @@ use toolkit::{
 use workflows::{
     RecordDescriber,
     check::{ProposalFinding, check_actions},
+    decisions::ProposalChanges,
 };
 
 use crate::{
@@ -24,8 +25,8 @@ use crate::{
         deployment_check::{self, CheckedDeployment},
         gate,
         personal_data::CheckedPersonalData,
-        review::ReviewText,
-        voting::{self, FormattedTerms, KeyFacts},
+        review,
+        voting::{self, FormattedTerms},
     },
 };
 
@@ -57,7 +58,7 @@ struct ShownProposal<'a> {
     #[serde(skip)]
     judged: Vec<CheckedDeployment>,
     #[serde(skip)]
-    key_facts: KeyFacts,
+    changes: ProposalChanges,
     /// The actions, formatted as human-readable text.
     #[serde(skip)]
     readable: String,
@@ -88,8 +89,24 @@ struct ShownVote {
 }
 
 pub(crate) async fn run(proposal: &Proposal, has_details: bool, session: &Session, context: &Context) -> Result {
-    let people = MemberDirectory::new(session.members().await?);
     let actions = session.proposal_actions(&proposal.id).await?;
+    describe(proposal, actions, has_details, session, context).await?;
+    if proposal.is_open() && !context.output.is_json() {
+        let review = context.command(&format!("review {}", short(&proposal.id)));
+        context.show(&(), || format!("\nvote: {review}"))?;
+    }
+    Ok(())
+}
+
+/// Prints everything about a proposal with these actions, and records that the user has read it.
+pub(crate) async fn describe(
+    proposal: &Proposal,
+    actions: Vec<Action>,
+    has_details: bool,
+    session: &Session,
+    context: &Context,
+) -> Result {
+    let people = MemberDirectory::new(session.members().await?);
     let personal = CheckedPersonalData::fetch(&proposal.id, &actions, session).await?;
     let terms = voting::format_all_terms(&actions, session, &people).await?;
     let without_terms: Vec<Action> = actions.iter().map(voting::without_terms).collect();
@@ -121,7 +138,7 @@ pub(crate) async fn run(proposal: &Proposal, has_details: bool, session: &Sessio
         shares: Vec::new(),
         deployments: Vec::new(),
         judged: Vec::new(),
-        key_facts: KeyFacts::default(),
+        changes: ProposalChanges::default(),
         readable,
         terms,
         has_details,
@@ -151,7 +168,7 @@ pub(crate) async fn run(proposal: &Proposal, has_details: bool, session: &Sessio
         let needs_own_vote = shares::why_removal_needs_own_vote(&leaving, &people, session).await?;
         shown.leaving.extend(needs_own_vote);
         shown.shares = workflows::description::recovery_shares(&shown.actions);
-        shown.key_facts = KeyFacts::fetch(&shown.actions, session).await?;
+        shown.changes = ProposalChanges::read(&shown.actions, session).await?;
     }
     let findings = match proposal.is_open() {
         true => check_actions(&shown.actions, session).await,
@@ -161,8 +178,8 @@ pub(crate) async fn run(proposal: &Proposal, has_details: bool, session: &Sessio
     // printed.
     let warnings = findings.as_deref().unwrap_or_default();
     context.show(&shown, || shown.text(&people, session.me(), warnings, context))?;
-    if context.output.is_json() {
-        shown.key_facts.note(context);
+    if context.output.is_json() && proposal.is_open() {
+        voting::note_changes(&shown.actions, session, context).await?;
     }
     findings?.iter().for_each(|finding| context.note(finding));
     if proposal.is_open() {
@@ -173,12 +190,7 @@ pub(crate) async fn run(proposal: &Proposal, has_details: bool, session: &Sessio
             )),
         }
     }
-    ReviewText::for_proposal(&proposal.id, &json!(shown.actions)).record_read(session, context)?;
-    shown
-        .actions
-        .iter()
-        .filter_map(ReviewText::from_action)
-        .try_for_each(|text| text.record_read(session, context))
+    review::record_proposal(&proposal.id, &shown.actions, session, context)
 }
 
 async fn vote(session: &Session, proposal: &Proposal, member: &str) -> Result<Option<String>> {
@@ -233,12 +245,7 @@ impl ShownProposal<'_> {
             text += &format!("\nto see the exact signed terms: {details}\n");
         }
         // These come last, so that a long contract or certificate cannot push them off the screen.
-        text += &self.key_facts.text();
-        if self.proposal.is_open() {
-            let votes = context.votes(&format!("proposal vote {}", short(&self.proposal.id)));
-            text += &format!("\nvote: {votes}\n");
-        }
-        text
+        text + &voting::format_changes(&self.changes)
     }
 
     /// Whether a write is for a proposed contract, or the contract that it replaces, whose text and terms have already

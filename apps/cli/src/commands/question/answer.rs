@@ -5,19 +5,24 @@ mod text;
 
 use std::path::{Path, PathBuf};
 
-use client::{CleanRoomResult, Question, ResultDescription};
-use crypto::streaming_aead;
+use client::{CleanRoomResult, Question, ResultState};
+use crypto::Zeroizing;
 use serde_json::{Value, json};
 use toolkit::{
-    error::{CliError, Result, usage},
+    error::{CliError, Result},
     new_file::{refuse_existing, write_new},
     output::{indent_continuation_lines, one_line},
 };
-use workflows::answers::{Answer, ExportFormat, Provenance};
+use workflows::{
+    answers::{Answer, ExportFormat, Provenance},
+    results::VerifiedResult,
+};
+
+use super::arguments::format_question;
 
 use crate::{
-    commands::result::check_content,
     context::{Context, Session},
+    support::results::{note_origin, open_error},
 };
 pub(crate) use text::to_text;
 
@@ -42,23 +47,13 @@ impl std::str::FromStr for ExportFile {
     }
 }
 
+/// Prints an answer. Like the other functions here, this counts as the review of a pending answer.
 pub(crate) async fn show(contract: &str, result: &CleanRoomResult, session: &Session, context: &Context) -> Result {
-    let (content, _) = read(contract, result, session, context).await?;
+    let (verified, content) = read(contract, result, session, context).await?;
     let asked = AskedAnalysis::fetch(contract, &result.id, session).await?;
-    print(&asked, &content, None, context)
-}
-
-/// Prints an answer for review, and records that the caller has read it.
-pub(crate) async fn review(contract: &str, result: &CleanRoomResult, session: &Session, context: &Context) -> Result {
-    let (content, _) = read(contract, result, session, context).await?;
-    let id = &result.id;
-    let asked = AskedAnalysis::fetch(contract, id, session).await?;
-    session.remember_review(contract, result)?;
-    let next = format!(
-        "Recipients can also read the unrounded answer. To see it, add --output json.\n\
-         next: `cgs result approve {contract} {id}`\n  or: `cgs result reject {contract} {id} --reason TEXT`"
-    );
-    print(&asked, &content, Some(&next), context)
+    // An answer that cannot be displayed has not been reviewed.
+    print(&asked, &content, result.state == ResultState::Pending, context)?;
+    Ok(verified.record_review(session)?)
 }
 
 /// Writes the content of an answer to a new file.
@@ -69,9 +64,10 @@ pub(crate) async fn save(
     session: &Session,
     context: &Context,
 ) -> Result {
-    let (content, _) = read(contract, result, session, context).await?;
+    let (verified, content) = read(contract, result, session, context).await?;
     let asked = AskedAnalysis::fetch(contract, &result.id, session).await?;
-    write(&asked, content.trim_ascii_end(), to, context)
+    write(&asked, content.trim_ascii_end(), to, context)?;
+    Ok(verified.record_review(session)?)
 }
 
 /// Writes an answer to a new spreadsheet.
@@ -83,17 +79,18 @@ pub(crate) async fn export(
     context: &Context,
 ) -> Result {
     refuse_existing(&file.path)?;
-    let (content, description) = read(contract, result, session, context).await?;
+    let (verified, content) = read(contract, result, session, context).await?;
     let asked = AskedAnalysis::fetch(contract, &result.id, session).await?;
     let query = asked.text.lines().collect::<Vec<_>>().join("; ");
     let provenance = Provenance {
         title: asked.title.as_deref().unwrap_or(&asked.question.analysis),
-        question: &format!("{query}. {}", super::format_question(&asked.question)),
-        trusted_host: description.trusted_host.as_deref(),
+        question: &format!("{query}. {}", format_question(&asked.question)),
+        trusted_host: verified.description.trusted_host.as_deref(),
     };
     let exported = parse(&result.id, &content)?.export(file.format, provenance);
     let exported = exported.map_err(|why| CliError::NotAsExpected(why.to_string()))?;
-    write(&asked, &exported, &file.path, context)
+    write(&asked, &exported, &file.path, context)?;
+    Ok(verified.record_review(session)?)
 }
 
 fn write(asked: &AskedAnalysis, content: &[u8], to: &Path, context: &Context) -> Result {
@@ -139,7 +136,7 @@ impl AskedAnalysis {
     fn heading(&self) -> String {
         let text = indent_continuation_lines(&self.text, 2);
         let title = self.title.as_ref().map(|title| format!("{}\n\n", one_line(title)));
-        let question = super::format_question(&self.question);
+        let question = format_question(&self.question);
         format!("{}Query: {question}\n  {text}", title.unwrap_or_default())
     }
 }
@@ -150,32 +147,12 @@ async fn read(
     result: &CleanRoomResult,
     session: &Session,
     context: &Context,
-) -> Result<(Vec<u8>, ResultDescription)> {
-    let id = &result.id;
-    let encrypted = session.result_content(contract, id).await?;
-    let key = session.result_key(contract, result).await?;
-    // Fetch the result again if its description was withheld. A reviewer who is also a recipient may be able to read
-    // the description only after obtaining the result's key.
-    let description = match &result.description {
-        Some(description) => Some(description.clone()),
-        None => session.result(contract, id).await?.description,
-    };
-    let description =
-        description.ok_or_else(|| usage!("cannot verify {id}, because the service did not return its description"))?;
-    let mut content = Vec::new();
-    let read = streaming_aead::decrypt(&key, encrypted.as_slice(), &mut content).map_err(|why| {
-        CliError::NotAsExpected(format!(
-            "the content that the service returned for {id} could not be decrypted: {why}"
-        ))
-    })?;
-    check_content(id, &description, &read)?;
-    if let Some(operator) = &description.trusted_host {
-        context.note(format!(
-            "note: {}",
-            workflows::policy_lint::describe_trusted_host_result(operator)
-        ));
-    }
-    Ok((content, description))
+) -> Result<(VerifiedResult, Zeroizing<Vec<u8>>)> {
+    let (verified, content) = VerifiedResult::fetch(session, contract, result)
+        .await
+        .map_err(open_error)?;
+    note_origin(&verified.description, context);
+    Ok((verified, content))
 }
 
 fn parse(id: &str, content: &[u8]) -> Result<Answer> {
@@ -188,16 +165,16 @@ fn parse(id: &str, content: &[u8]) -> Result<Answer> {
 
 /// Prints an answer's content. A failure reported by the clean room also counts as an answer, because the budget was
 /// charged for it.
-fn print(asked: &AskedAnalysis, content: &[u8], next: Option<&str>, context: &Context) -> Result {
+fn print(asked: &AskedAnalysis, content: &[u8], is_review: bool, context: &Context) -> Result {
     let id = &asked.question.id;
     let answer = parse(id, content)?;
     context.show(
         &json!({ "resultId": id, "question": asked.question, "answer": to_json(&answer, content) }),
         || {
             let text = format!("{}\n\n{}", asked.heading(), to_text(&answer));
-            match next {
-                Some(next) => format!("{text}\n{}", context.complete(next)),
-                None => text,
+            match is_review {
+                true => format!("{text}\nRecipients can also read the unrounded answer. To see it, add --output json."),
+                false => text,
             }
         },
     )

@@ -1,4 +1,4 @@
-//! `cgs receipt verify` for a statement about a job's output.
+//! `cgs result verify` for a statement about a job's output.
 
 use std::{
     fs::File,

@@ -2,45 +2,61 @@
 
 use std::{
     fs::File,
-    io::{self, BufReader, Write as _},
-    path::{Path, PathBuf},
+    io::{BufReader, Write as _},
+    path::PathBuf,
 };
 
 use client::{CleanRoomResult, ResultDescription, ResultState};
-use crypto::streaming_aead;
 use serde_json::json;
 use toolkit::{
     error::{CliError, Result, argument, usage},
     new_file::{refuse_existing, write_new},
     output::one_line,
 };
-use workflows::{jobs::Run, policy_lint::describe_trusted_host_result, results::is_inline};
-
-use super::{content::check_content, run_output::OutputRequest};
-use crate::{
-    commands::question::answer,
-    context::{Context, Session},
+use workflows::{
+    jobs::Run,
+    results::{OpenError, UnlockedResult, VerifiedResult, is_inline},
 };
 
-/// Arguments of `cgs result open` and `cgs result review`.
+use super::run_output::OutputRequest;
+use crate::{
+    commands::{job::text::quoted, question::answer},
+    context::{Context, Session},
+    support::results::{note_origin, open_error},
+};
+
+/// A result, and the files with which it is opened.
 #[derive(Debug, clap::Args)]
 pub(crate) struct OpenArgs {
     /// Contract ID
-    pub(super) contract: String,
-    /// Result ID, run ID or file name
+    pub(crate) contract: String,
+    /// Result ID, file name, or the name of a job or a query
     pub(super) result: String,
     /// Encrypted result file; omit this for an answer, an inline result, or a run's output that the service stores
     #[arg(requires = "to")]
     file: Option<PathBuf>,
     /// File to create, or directory to create for a run's output
     #[arg(long, value_name = "PATH")]
-    to: Option<PathBuf>,
+    pub(crate) to: Option<PathBuf>,
     /// Spreadsheet to create from the answer to a query: FILE.xlsx or FILE.csv
     #[arg(long, value_name = "FILE", conflicts_with_all = ["file", "to"])]
     export: Option<answer::ExportFile>,
 }
 
-pub(super) async fn run_open(
+impl OpenArgs {
+    pub(crate) fn new(contract: &str, result: &str, file: Option<PathBuf>, to: Option<PathBuf>) -> Self {
+        Self {
+            contract: contract.to_owned(),
+            result: result.to_owned(),
+            file,
+            to,
+            export: None,
+        }
+    }
+}
+
+/// Prints or saves a result. A pending result then counts as reviewed, if the caller has received all of it.
+pub(crate) async fn run_open(
     args: &OpenArgs,
     result: CleanRoomResult,
     is_review: bool,
@@ -56,11 +72,7 @@ pub(super) async fn run_open(
                 result.id
             ));
         }
-        answer::export(contract, &result, file, session, context).await?;
-        if is_review {
-            session.remember_review(contract, &result)?;
-        }
-        return Ok(());
+        return answer::export(contract, &result, file, session, context).await;
     }
     if result.has_content
         && let Some(run) = Run::read(session, contract, &result.id).await?
@@ -84,38 +96,31 @@ pub(super) async fn run_open(
     refuse_existing(to)?;
     let id = &result.id.clone();
     check_state(contract, &result, is_review)?;
-    let key = session.result_key(contract, &result).await?;
-    // Fetch the result again if its description was withheld. A reviewer who is also a recipient may be able to read
-    // the description only after obtaining the result's key.
-    let result = if result.description.is_some() {
-        result
-    } else {
-        session.result(contract, id).await?
-    };
-    let description = result
-        .description
-        .as_ref()
-        .ok_or_else(|| usage!("cannot verify {id}, because the service did not return its description"))?;
-    write_new(to, |output| {
-        let read = streaming_aead::decrypt(&key, BufReader::new(source), output).map_err(|why| explain(file, why))?;
-        check_content(id, description, &read)
+    let unlocked = UnlockedResult::fetch(session, contract, &result)
+        .await
+        .map_err(open_error)?;
+    let verified = write_new(to, |output| {
+        unlocked
+            .decrypt(BufReader::new(source), output)
+            .map_err(|why| match why {
+                OpenError::Undecryptable => CliError::NotAsExpected(format!(
+                    "{} is damaged, incomplete or not the encrypted file for this result. Nothing was written",
+                    file.display()
+                )),
+                why => open_error(why),
+            })
     })?;
+    let description = &verified.description;
     if is_review {
         show_description(description, context);
-        session.remember_review(contract, &result)?;
+        verified.record_review(session)?;
     }
     let shown = json!({ "resultId": id, "file": to, "size": description.size, "digest": description.digest });
     context.show(&shown, || {
-        let done = format!(
+        format!(
             "decrypted the result to {} and verified that it matches what the clean room submitted",
             to.display()
-        );
-        if !is_review {
-            return done;
-        }
-        context.complete(&format!(
-            "{done}\nnext: `cgs result approve {contract} {id}`\n  or: `cgs result reject {contract} {id} --reason TEXT`"
-        ))
+        )
     })
 }
 
@@ -134,33 +139,29 @@ async fn open_inline(
     if is_inline(result) || result.state == ResultState::Rejected {
         check_state(contract, result, is_review)?;
     }
-    let Some(description) = &result.description else {
+    let command = match is_review {
+        true => format!("cgs review {contract} {id} --file ENCRYPTED_FILE --to FILE"),
+        false => format!("cgs result open {contract} {id} ENCRYPTED_FILE --to FILE"),
+    };
+    if result.description.is_none() {
         return Err(argument!(
             "you cannot read {id} now, with {} of {} approvals. To see its approvals, run `cgs result show {contract} {id}`. Unless it was \
-             submitted inline, you will also need to specify ENCRYPTED_FILE --to FILE",
+             submitted inline, you will need to run `{command}`",
             result.approvals.len(),
             result.needs
         ));
-    };
+    }
     if !is_inline(result) {
         return Err(argument!(
-            "{id} is a file stored by its clean room. Specify the encrypted file and an output path: ENCRYPTED_FILE \
-             --to FILE"
+            "{id} is a file stored by its clean room. Specify the encrypted file and an output path: {command}"
         ));
     }
     to.as_deref().map_or(Ok(()), refuse_existing)?;
-    let key = session.result_key(contract, result).await?;
-    let encrypted = session.result_content(contract, id).await?;
-    let mut content = Vec::new();
-    check_content(
-        id,
-        description,
-        &streaming_aead::decrypt(&key, encrypted.as_slice(), &mut content)?,
-    )?;
-    let text = String::from_utf8(content).map_err(|_| usage!("{id} was submitted inline, but is not text"))?;
-    if let Some(operator) = &description.trusted_host {
-        context.note(format!("note: {}", describe_trusted_host_result(operator)));
-    }
+    let (verified, content) = VerifiedResult::fetch(session, contract, result)
+        .await
+        .map_err(open_error)?;
+    let text = str::from_utf8(&content).map_err(|_| usage!("{id} was submitted inline, but is not text"))?;
+    note_origin(&verified.description, context);
     if let Some(to) = to {
         write_new(to, |output| {
             output.write_all(text.as_bytes()).map_err(CliError::file(to))
@@ -168,11 +169,13 @@ async fn open_inline(
     }
     context.show(&json!({ "resultId": id, "file": to, "text": text }), || match to {
         Some(to) => format!("saved the result to {}", to.display()),
-        None => text.clone(),
+        // Every line gets a margin, so that the text cannot imitate the question that follows.
+        None if is_review => quoted(text),
+        None => text.to_owned(),
     })?;
     if is_review {
-        show_description(description, context);
-        session.remember_review(contract, result)?;
+        show_description(&verified.description, context);
+        verified.record_review(session)?;
     }
     Ok(())
 }
@@ -190,13 +193,8 @@ async fn open_answer(
     match to {
         Some(to) => {
             refuse_existing(to)?;
-            answer::save(contract, result, to, session, context).await?;
-            if is_review {
-                session.remember_review(contract, result)?;
-            }
-            Ok(())
+            answer::save(contract, result, to, session, context).await
         }
-        None if is_review => answer::review(contract, result, session, context).await,
         None => answer::show(contract, result, session, context).await,
     }
 }
@@ -230,7 +228,7 @@ fn check_state(contract: &str, result: &CleanRoomResult, is_review: bool) -> Res
         (ResultState::Pending, true) | (ResultState::Approved, false) => Ok(()),
         (ResultState::Pending, false) => Err(usage!(
             "{id} cannot be opened yet, because it is still pending, with {} of {needs} approvals. If you are a \
-             reviewer, run `cgs result review {contract} {id}`",
+             reviewer, run `cgs review {contract} {id}`",
             approvals.len()
         )),
         (ResultState::Approved, true) => Err(usage!(
@@ -238,14 +236,4 @@ fn check_state(contract: &str, result: &CleanRoomResult, is_review: bool) -> Res
         )),
         _ => Err(usage!("{id} is {state:?}, so its key has been deleted")),
     }
-}
-
-fn explain(file: &Path, why: io::Error) -> CliError {
-    if why.kind() != io::ErrorKind::InvalidData {
-        return CliError::Io(why);
-    }
-    CliError::NotAsExpected(format!(
-        "{} is damaged, incomplete or not the encrypted file for this result. Nothing was written",
-        file.display()
-    ))
 }

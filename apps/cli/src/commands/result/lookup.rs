@@ -1,19 +1,23 @@
-//! Finds a result by its ID, ID prefix or file name.
+//! Finds a result by its ID, ID prefix or file name, or by the name of its job or query.
 
-use client::{CleanRoomResult, Names, ResultState};
+use client::{ChangeKind, CleanRoomResult, Names, Question, QuestionState, ResultState};
+use protocol::jobs::parse_document_id;
 use toolkit::{
     error::{CliError, Result, argument},
     output::one_line,
 };
 use workflows::jobs::Run;
 
-use crate::context::Session;
+use crate::{
+    context::{Context, Session},
+    support::dates::ChangeDates,
+};
 
 /// Minimum length of a result ID prefix, in characters.
 const MIN_PREFIX_CHARS: usize = 4;
 
 /// Fetches the result that `named` identifies by ID, ID prefix or file name.
-pub(super) async fn find(contract: &str, named: &str, session: &Session) -> Result<CleanRoomResult> {
+pub(crate) async fn find(contract: &str, named: &str, session: &Session) -> Result<CleanRoomResult> {
     // An exact ID takes precedence and needs no list. Any failure is reported by the second request below.
     if let Ok(found) = session.result(contract, named).await {
         return Ok(found);
@@ -35,6 +39,52 @@ pub(super) async fn find(contract: &str, named: &str, session: &Session) -> Resu
         });
     }
     Err(explain_hidden_names(error, contract, &results))
+}
+
+/// Like [`find`], but the name of a job or a query selects its newest approved result, unless it identifies one result.
+pub(super) async fn find_approved(
+    contract: &str,
+    named: &str,
+    session: &Session,
+    context: &Context,
+) -> Result<CleanRoomResult> {
+    let error = match find(contract, named, session).await {
+        Err(error) if matches!(error, CliError::Argument(_)) || error.is_refused_with("ResultNotFound") => error,
+        found => return found,
+    };
+    let Ok(mut questions) = session.questions(contract).await else {
+        return Err(error);
+    };
+    let is_named = |question: &Question| match parse_document_id(contract, &question.analysis) {
+        Some((job, _)) => job == named,
+        None => question.analysis == format!("{contract}.{named}"),
+    };
+    questions.retain(|question| question.state == QuestionState::Answered && is_named(question));
+    let results = session.results(contract).await?;
+    let ids: Vec<&str> = questions.iter().map(|question| question.id.as_str()).collect();
+    let dates = ChangeDates::fetch_for(session, &ChangeKind::Results(contract.to_owned()), &ids).await?;
+    // The service records a request's time to the second, so later decisions break a tie.
+    dates.sort(&mut questions, |question| &question.id);
+    questions.sort_by(|question, other| other.time.cmp(&question.time));
+    let is_approved = |id: &str| {
+        results
+            .iter()
+            .any(|result| result.id == id && result.state == ResultState::Approved)
+    };
+    let Some(newest) = questions.first() else {
+        return Err(error);
+    };
+    let chosen = questions
+        .iter()
+        .find(|question| is_approved(&question.id))
+        .unwrap_or(newest);
+    if chosen.id != newest.id {
+        context.note(format!(
+            "note: the newest result, {}, has not been approved, so this is the earlier {}",
+            newest.id, chosen.id
+        ));
+    }
+    Ok(session.result(contract, &chosen.id).await?)
 }
 
 /// Adds a hint to a "not found" error if the caller cannot see the file names of pending results.

@@ -26,15 +26,16 @@ use workflows::{
 };
 
 use crate::{
-    commands::{job::text::quoted, question::format_values},
+    commands::{job::text::quoted, question::arguments::format_values},
     context::{Context, Session},
+    support::results::note_origin,
 };
 
 /// Maximum size of the preview of an output file that was also unpacked.
 const PREVIEW_LINES: usize = 20;
 const PREVIEW_BYTES: usize = 2000;
 
-/// What `cgs result review` or `cgs result open` was asked to do with a run.
+/// What a reviewer or a recipient wants to do with a run's output.
 pub(super) struct OutputRequest<'a> {
     pub(super) run: &'a Run,
     pub(super) is_review: bool,
@@ -66,10 +67,8 @@ impl OutputRequest<'_> {
             Ok((answer, output))
         })
         .await?;
-        let description = answer.result.description.as_ref();
-        if let Some(operator) = description.and_then(|description| description.trusted_host.as_ref()) {
-            let origin = workflows::policy_lint::describe_trusted_host_result(operator);
-            context.note(format!("note: {origin}"));
+        if let Some(description) = &answer.result.description {
+            note_origin(description, context);
         }
         let entries = [&output.stdout, &output.stderr].into_iter().chain(&output.files);
         let is_complete = self.to.is_some() || entries.map(whole_text).all(|text| text.is_some());
@@ -77,7 +76,7 @@ impl OutputRequest<'_> {
             self.to_text(&answer, &output) + &self.next_step(is_complete, context)
         })?;
         if self.is_review && is_complete {
-            session.remember_review(contract, &answer.result)?;
+            answer.record_review(session, contract)?;
         }
         Ok(())
     }
@@ -154,8 +153,14 @@ impl OutputRequest<'_> {
             ));
         }
         let mut table = Table::pairs();
-        table.pair("run", &answer.result.id);
-        table.pair("job", format!("{}, version {}", self.run.name, self.run.number));
+        let files = pluralise(output.files.len() as u64, "output file");
+        table.pair(
+            "run",
+            format!(
+                "{} of the job {}, version {}, with {files}",
+                answer.result.id, self.run.name, self.run.number
+            ),
+        );
         if !answer.question.parameters.is_empty() {
             table.pair("parameters", format_values(&answer.question));
         }
@@ -163,40 +168,37 @@ impl OutputRequest<'_> {
         for note in &answer.notes(output) {
             table.pair("note", visible_script(&one_line(note)));
         }
-        table.pair("output", pluralise(output.files.len() as u64, "file"));
         if !output.private.is_empty() {
             table.pair("private output", pluralise(output.private.len() as u64, "file"));
         }
         if let Some(to) = self.to {
             table.pair("unpacked to", to.display());
         }
-        parts.push(table.to_string());
-        parts.join("\n")
+        format!("{}{table}", parts.concat())
     }
 
     fn next_step(&self, is_complete: bool, context: &Context) -> String {
-        let arguments = self.arguments();
-        let reject = context.command(&format!("result reject {arguments} --reason TEXT"));
         let unpack = self.repeat_with_directory(None, context);
         match (self.is_review, is_complete) {
-            (true, true) => {
-                let approve = context.command(&format!("result approve {arguments}"));
-                format!("\nnext: {approve}\n  or: {reject}")
-            }
             (true, false) => format!(
-                "\nPart of the output cannot be shown here, so you must unpack it before you can approve it.\nnext: \
-                 {unpack}\n  or: {reject}"
+                "\nPart of the output cannot be shown here, so you must unpack it before you can approve it: {unpack}"
             ),
-            (false, _) if self.to.is_none() => format!("\nto save the output, run: {unpack}"),
-            (false, _) => String::new(),
+            (false, _) if self.to.is_none() => format!("to save the output, run: {unpack}"),
+            _ => String::new(),
         }
     }
 
     /// Returns this command with `--to`, and with the encrypted `file` if there is one.
     fn repeat_with_directory(&self, file: Option<&str>, context: &Context) -> String {
-        let verb = if self.is_review { "review" } else { "open" };
-        let file = file.map(|file| format!(" {}", shell_word(file))).unwrap_or_default();
-        context.command(&format!("result {verb} {}{file} --to DIR", self.arguments()))
+        let (command, option) = if self.is_review {
+            ("review", " --file")
+        } else {
+            ("result open", "")
+        };
+        let file = file
+            .map(|file| format!("{option} {}", shell_word(file)))
+            .unwrap_or_default();
+        context.command(&format!("{command} {}{file} --to DIR", self.arguments()))
     }
 
     fn arguments(&self) -> String {

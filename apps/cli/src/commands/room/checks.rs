@@ -16,7 +16,7 @@ use toolkit::{
     output::{indent_continuation_lines, one_line, visible},
 };
 
-use workflows::checklist::{Checklist, TaskAction};
+use workflows::tasks::{Checklist, TaskAction};
 
 use crate::{
     commands::attestation,
@@ -123,8 +123,10 @@ impl Checks<'_> {
     async fn warn_of_missing_data(&self, people: &MemberDirectory, context: &Context) {
         let members: Vec<_> = people.iter().cloned().collect();
         if let Ok(checklist) = Checklist::read(self.session, self.contract, &members, people.names()).await
-            && let Some(task) = checklist.next
-            && matches!(task.action, TaskAction::ProvideData { .. })
+            && let Some(task) = checklist
+                .tasks
+                .iter()
+                .find(|task| matches!(task.action, TaskAction::ProvideData { .. }))
         {
             context.note(format!("warning: no data has been provided by {}", one_line(&task.who)));
         }
@@ -176,7 +178,7 @@ impl Checks<'_> {
                 SidecarError::Service(refusal @ ClientError::Refused { .. }) => match refusal.code() {
                     // Any member can store a secret under a contract, but only the parties' secrets belong to it.
                     Some("NotParty") => continue,
-                    Some("LimitReached") => format!("the parties, with `cgs contract extend {}`", self.contract),
+                    Some("LimitReached") => format!("the parties, with `cgs contract amend {}`", self.contract),
                     Some("PolicyNotApproved") => format!(
                         "{owner}, by reading `cgs policy show {}` and then granting the data again",
                         self.contract

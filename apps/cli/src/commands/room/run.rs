@@ -10,14 +10,18 @@ use std::{
 };
 
 use cgs_sidecar::{EvidenceArgs, LocalApi, LocalApiArgs};
-use client::{Profiles, pin::Pin};
+use client::{Profiles, Service, pin::Pin};
+use crypto::shell_word;
 use process::{
     environment::unless_empty,
     logging::{self, LogFormat},
 };
 use sidecar::{CleanRoom, Link, Trust};
 use tokio::sync::oneshot;
-use toolkit::error::{CliError, Exit, Result};
+use toolkit::{
+    error::{CliError, Exit, Result},
+    output::one_line,
+};
 
 use super::{
     checks::Checks,
@@ -25,15 +29,27 @@ use super::{
     signals::Signals,
     workload::{Workload, WorkloadArgs},
 };
-use crate::context::{Context, Session};
+use crate::{
+    context::{Context, Session},
+    support::operator_key::OperatorKey,
+};
 
 /// Interval at which the pinned receipt is saved while the workload runs, in case this process is killed.
 const SAVE_INTERVAL: Duration = Duration::from_secs(60);
+
+/// Interval at which a built-in workload's contract is checked for a replacement.
+const REPLACEMENT_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The sidecar shares the terminal with the workload, so by default it logs only what needs attention.
 const LOG_FILTER: &str = "warn";
 
 /// Run a clean room for an accepted contract on this machine
+///
+/// With only a contract, it runs the job runner or the query engine, as the contract says, on the
+/// encrypted files in the current directory. It uses the key from `cgs contract propose --host-here` if
+/// the contract admits only trusted hosts, and stops when the contract is replaced.
+///
+///   cgs room run study
 ///
 /// Starts the sidecar, and then the built-in query engine, the built-in job runner or your own
 /// command. The command finds the sidecar's port in GOVERNANCE_PORT, and cgs returns the command's
@@ -62,7 +78,7 @@ const LOG_FILTER: &str = "warn";
 #[derive(Debug, clap::Args)]
 #[command(
     verbatim_doc_comment,
-    override_usage = "cgs room run [OPTIONS] <CONTRACT> (--answers | --jobs | -- <PROGRAM>...)"
+    override_usage = "cgs room run [OPTIONS] <CONTRACT> [-- <PROGRAM>...]"
 )]
 pub(crate) struct RunArgs {
     /// ID of an accepted contract
@@ -90,16 +106,36 @@ pub(super) async fn run(args: &RunArgs, context: &Context) -> Result {
         false => LogFormat::Text,
     };
     logging::start(format, logging::from_environment_or(LOG_FILTER));
-    let credentials = args.evidence.credentials()?;
+    let own_key = OperatorKey::find(&context.profile()?, context)?;
+    // Without a key of the profile's, nothing depends on the service, so a mistake is reported before it is contacted.
+    let credentials = own_key.is_none().then(|| args.evidence.credentials()).transpose()?;
+    let mut api_args = args.api.clone();
+    if args.workload.is_implied() {
+        api_args.data_dir.get_or_insert_with(|| ".".into());
+    }
     let mut room = None;
     let checked = context.online(async |session| {
-        let data_dir = args.api.data_dir.as_deref();
-        let workload = Workload::prepare(&args.workload, &args.contract, data_dir, session, context).await?;
+        let credentials = match (credentials, &own_key) {
+            (Some(credentials), _) => credentials,
+            (None, Some(key)) if key.is_needed(&args.contract, session).await? => {
+                args.evidence.credentials_or_trusted_host(&key.file)?
+            }
+            (None, _) => args.evidence.credentials()?,
+        };
+        let selected = args.workload.for_contract(&args.contract, session).await?;
+        let workload = Workload::prepare(
+            &selected,
+            &args.contract,
+            api_args.data_dir.as_deref(),
+            session,
+            context,
+        )
+        .await?;
         // Handle signals only from here on, so that Ctrl-C still ends the prompt for the member's passphrase.
         let mut signals = Signals::install()?;
         let room = room.insert(CleanRoom::new(link(session, context)?, credentials).of_contract(&args.contract)?);
         let address = SocketAddr::from((Ipv4Addr::LOCALHOST, args.port.unwrap_or_default()));
-        let mut api = LocalApi::reserve(&args.api, room, address)?;
+        let mut api = LocalApi::reserve(&api_args, room, address)?;
         let ready = async {
             let checks = Checks {
                 contract: &args.contract,
@@ -117,7 +153,7 @@ pub(super) async fn run(args: &RunArgs, context: &Context) -> Result {
             ready = ready => ready,
             _ = signals.next() => Err(CliError::Interrupted),
         }?;
-        Ok((workload, api, signals, execution))
+        Ok((workload, api, signals, execution, session.service.clone()))
     });
     let checked = checked.await;
     let Some(room) = room else {
@@ -130,8 +166,19 @@ pub(super) async fn run(args: &RunArgs, context: &Context) -> Result {
         context,
     };
     let outcome = match checked {
-        Ok((workload, api, signals, execution)) => {
-            let outcome = serve(api, &workload, signals, (&room, &mut pin), context).await;
+        Ok((workload, api, signals, execution, service)) => {
+            let stop = signals.stop.clone();
+            let watching = async {
+                if args.workload.is_implied() {
+                    wait_for_replacement(&args.contract, &service, context).await;
+                    stop.notify_one();
+                }
+                std::future::pending().await
+            };
+            let outcome = tokio::select! {
+                outcome = serve(api, &workload, signals, (&room, &mut pin), context) => outcome,
+                never = watching => never,
+            };
             execution.record_end(&room, &outcome, context).await;
             outcome
         }
@@ -148,6 +195,24 @@ pub(super) async fn run(args: &RunArgs, context: &Context) -> Result {
         context.note(format!("warning: could not update the pinned receipt: {why}"));
     }
     outcome
+}
+
+/// Waits until the contract has been replaced, and says how to continue. The workload itself reports an outage.
+async fn wait_for_replacement(contract: &str, service: &Service, context: &Context) {
+    loop {
+        tokio::time::sleep(REPLACEMENT_INTERVAL).await;
+        if let Some(next) = service
+            .contract_terms(contract)
+            .await
+            .ok()
+            .and_then(|terms| terms.replaced_by)
+        {
+            let command = context.command(&format!("room run {}", shell_word(&next)));
+            return context.note(one_line(&format!(
+                "{contract} has been replaced. To continue, run: {command}"
+            )));
+        }
+    }
 }
 
 /// Returns the clean room's connection to the profile's service. The connection carries no member or user credentials.

@@ -1,9 +1,12 @@
 //! The signals that stop a clean room.
 
-use std::{fs, future::pending, io};
+use std::{fs, future::pending, io, sync::Arc};
 
 use rustix::process::Signal;
-use tokio::signal::unix::{self, SignalKind, signal};
+use tokio::{
+    signal::unix::{self, SignalKind, signal},
+    sync::Notify,
+};
 
 /// Handlers that stay installed for the whole run, so that no signal is lost between two waits.
 pub(super) struct Signals {
@@ -11,6 +14,8 @@ pub(super) struct Signals {
     terminate: unix::Signal,
     /// `None` under `nohup`.
     hangup: Option<unix::Signal>,
+    /// Stops the clean room from within this process, as SIGTERM does.
+    pub(super) stop: Arc<Notify>,
 }
 
 impl Signals {
@@ -22,6 +27,7 @@ impl Signals {
             hangup: (!ignores_hangup(&status))
                 .then(|| signal(SignalKind::hangup()))
                 .transpose()?,
+            stop: Arc::default(),
         })
     }
 
@@ -36,6 +42,7 @@ impl Signals {
         tokio::select! {
             _ = self.interrupt.recv() => Signal::INT,
             _ = self.terminate.recv() => Signal::TERM,
+            () = self.stop.notified() => Signal::TERM,
             _ = hangup => Signal::HUP,
         }
     }

@@ -71,13 +71,13 @@ const WITHHELD_PREFIXES: [&str; 20] = [
 ];
 
 /// Options that select the workload.
-#[derive(Debug, clap::Args)]
-#[command(group = clap::ArgGroup::new("workload").required(true).args(["answers", "jobs", "program"]))]
+#[derive(Debug, Clone, clap::Args)]
+#[command(group = clap::ArgGroup::new("workload").args(["answers", "jobs", "program"]))]
 pub(super) struct WorkloadArgs {
-    /// Run the built-in query engine instead of your own command
+    /// Run the built-in query engine, as under a contract for queries
     #[arg(long)]
     answers: bool,
-    /// Run the built-in job runner instead of your own command
+    /// Run the built-in job runner, as under a contract for jobs
     #[arg(long)]
     jobs: bool,
     /// Libraries of the job runner: `sql`, `standard`, `ml`, `spark` or a hash-pinned lock file [default: `standard`,
@@ -107,6 +107,34 @@ pub(super) struct WorkloadArgs {
 }
 
 impl WorkloadArgs {
+    /// Returns whether the options leave the choice of the workload to the contract.
+    pub(super) fn is_implied(&self) -> bool {
+        !self.answers && !self.jobs && self.program.is_empty()
+    }
+
+    /// Returns these options with the workload that the contract's purpose implies, unless they select one.
+    pub(super) async fn for_contract(&self, contract: &str, session: &Session) -> Result<Self> {
+        if !self.is_implied() {
+            return Ok(self.clone());
+        }
+        let is_for_runner = self.environment.is_some() || self.group_address.is_some() || self.output_dir.is_some();
+        match Purpose::read(session, contract).await? {
+            Some(Purpose::Jobs) => Ok(Self {
+                jobs: true,
+                ..self.clone()
+            }),
+            Some(Purpose::Queries) if !is_for_runner => Ok(Self {
+                answers: true,
+                ..self.clone()
+            }),
+            Some(Purpose::Queries) => Err(argument!(
+                "these options apply to the job runner, but {contract} is for queries"
+            )),
+            None => Err(argument!(
+                "{contract} does not say whether it is for jobs or for queries. Pass --answers, --jobs or -- PROGRAM"
+            )),
+        }
+    }
     /// Returns the libraries that the runner starts with, which need to suffice only for SQL.
     fn lock(&self, purpose: Option<Purpose>) -> Result<Lock> {
         let engine = match self.group_address {

@@ -8,7 +8,7 @@ use operations::{
     admission::registered_code,
     local_service::wait_until_open,
     nodes::{
-        first_node::{self, PID_FILE},
+        first_node,
         init::{FounderName, NewNode, SERVICE_CERT_FILE, ServiceKind},
     },
 };
@@ -33,7 +33,7 @@ use crate::{
     context::{Context, Results},
     support::{
         expected_programs::{ExpectedPrograms, ProgramArgs},
-        gate::AcceptArgs,
+        gate::StandingRisks,
     },
 };
 
@@ -41,8 +41,7 @@ use crate::{
 ///
 /// This command creates your keys, configures a node and starts it in the background. It then saves a
 /// strict profile, verifies and opens the service, and creates your spare key. The private keys stay in
-/// the .keys folder of your profile directory. If the command is interrupted, or the node has stopped,
-/// run it again.
+/// the .keys folder of your profile directory. If the command is interrupted, run it again.
 ///
 ///   cgs service create --name helio --address 10.0.0.5:8080 --accept virtual-platform
 ///
@@ -73,7 +72,7 @@ pub(crate) struct ServiceCreateArgs {
     #[command(flatten)]
     programs: ProgramArgs,
     #[command(flatten)]
-    risks: AcceptArgs,
+    risks: StandingRisks,
 }
 
 pub(super) async fn run(args: &ServiceCreateArgs, context: &Context) -> Result {
@@ -86,9 +85,10 @@ pub(super) async fn run(args: &ServiceCreateArgs, context: &Context) -> Result {
         published_address: args.published_address.as_ref().unwrap_or(&args.address),
         require_tee: !expected.trusted.is_empty(),
     };
-    if !node.require_tee {
-        require_trusted_host(&args.risks)?;
-    }
+    let risks = match node.require_tee {
+        true => args.risks.clone(),
+        false => require_trusted_host(&args.risks, context)?,
+    };
     let url = format!("https://{}", node.published_address);
     let [own_certificate, _] = me.credentials();
     let is_configured = first_node::is_configured(&node, &founder, &own_certificate)?;
@@ -111,12 +111,13 @@ pub(super) async fn run(args: &ServiceCreateArgs, context: &Context) -> Result {
         let certificate = (!node.require_tee).then(|| args.dir.join(SERVICE_CERT_FILE));
         let login = LoginArgs::strict(&me.profile, me.credentials(), &url, certificate);
         login::run_with(&login, None, &expected, &quiet).await?;
-        verify_own(&me, has_profile, &args.risks, &expected, context).await
+        verify_own(&me, has_profile, &risks, &expected, context).await
     });
     let hint = |_: &CliError| context.note("the service is not ready. To continue, run this command again");
     me.keep_profile_if(checks, context).await.inspect_err(hint)?;
     let opening = quiet.online(async |session| {
-        activate::complete(&args.risks, false, session, &quiet).await?;
+        activate::complete(&risks, false, &session.members().await?, session).await?;
+        activate::complete_spare_key(session, &quiet).await?;
         open::run(session, &quiet).await?;
         wait_until_open(session, CliError::Usage).await?;
         rehearse::first(session, &quiet).await?;
@@ -130,16 +131,14 @@ pub(super) async fn run(args: &ServiceCreateArgs, context: &Context) -> Result {
     });
     context.show(&value, || {
         let mut table = Table::pairs();
-        table.pair("service", format!("{url} is open"));
+        let stop = format!(". To stop its node, run: cgs service stop {}", shell_path(&args.dir));
+        table.pair(
+            "service",
+            format!("{url} is open{}", if node.require_tee { "" } else { &stop }),
+        );
         table.pair("fingerprint", &fingerprint);
         table.pair("your code", &code);
         table.pair("private keys", me.directory().display());
-        if !node.require_tee {
-            table.pair(
-                "to stop the node",
-                format!("kill $(cat {})", shell_path(&args.dir.join(PID_FILE))),
-            );
-        }
         let next = context.follow_up().command_as(&me.profile, "member invite REQUEST...");
         format!("{table}next, with the partners' files from `cgs join --name NAME`: {next}")
     })
@@ -150,13 +149,14 @@ pub(super) async fn run(args: &ServiceCreateArgs, context: &Context) -> Result {
 async fn verify_own(
     me: &Newcomer,
     has_profile: bool,
-    risks: &AcceptArgs,
+    risks: &StandingRisks,
     expected: &ExpectedPrograms,
     context: &Context,
 ) -> Result {
     let reporting = context.for_step(&me.profile, Results::AsNotes);
-    let (assessment, report) = verify::accepting(risks.risks(), false, expected, &reporting).await?;
-    context.note("");
+    let verifying =
+        reporting.online(async |session| verify::accepting(&risks.accept, false, expected, session, &reporting).await);
+    let (assessment, report) = verifying.await?;
     let code = Some(me.code()?);
     let founder = assessment.members.iter().find(|member| registered_code(member) == code);
     let is_own = founder.is_some_and(|founder| assessment.members.len() == 1 || (has_profile && founder.is_active()));

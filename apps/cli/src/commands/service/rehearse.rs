@@ -46,7 +46,7 @@ use crate::{context::Context, support::job_metrics::MonitoredJob};
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
 pub(crate) struct ServiceRehearseArgs {
-    /// A backup created by `cgs ledger backup`, or the directory of a stopped node
+    /// A backup created by `cgs service backup`, or the directory of a stopped node
     #[arg(value_name = "COPY")]
     copy: PathBuf,
     /// Fail if a recovery could lose a transaction that is older than this, such as 30m, 2h or 1d
@@ -179,7 +179,7 @@ fn profile_url(service: &Certificate, args: &ServiceRehearseArgs, context: &Cont
     );
     if must_match {
         return Err(CliError::OtherService(format!(
-            "{mismatch}. Take a new backup with `cgs ledger backup`, or pass the copy's certificate with --service-cert"
+            "{mismatch}. Take a new backup with `cgs service backup`, or pass the copy's certificate with --service-cert"
         )));
     }
     let mut warning = format!("warning: {mismatch}. The verdict applies only to the copy's service");

@@ -1,9 +1,9 @@
 use std::path::PathBuf;
 
 use client::{
-    Invitation,
+    Invitation, Member,
     assessment::{
-        Assessment, EVIDENCE, Expectations, Finding, IMAGE, Level, PROGRAM_ATTESTED, Power, RECOVERY_DRILLS,
+        Assessment, EVIDENCE, Expectations, Finding, IMAGE, Level, PROGRAM_ATTESTED, Power, RECOVERY_DRILLS, RESUME,
         SERVICE_KEY, Verdict, assess_for_activation,
     },
     custody::{Concern, CustodyReport, Risk},
@@ -12,8 +12,8 @@ use client::{
 use serde_json::json;
 use toolkit::{
     error::{CliError, Exit, Result},
-    members::name_in_column,
-    output::{Table, pluralise, short},
+    members::{name_in_column, roles},
+    output::{Table, one_line, pluralise, short},
 };
 
 use crate::{
@@ -91,6 +91,9 @@ pub(crate) struct ServiceVerifyArgs {
     accept: Vec<Risk>,
     #[arg(skip)]
     requires_all_shares: bool,
+    /// Whether the verification is a step of another command, which has already asked about the host.
+    #[arg(skip)]
+    is_step: bool,
 }
 
 fn digest(text: &str) -> Result<String, String> {
@@ -115,16 +118,16 @@ pub(crate) async fn accepting(
     risks: &[Risk],
     requires_all_shares: bool,
     expected: &ExpectedPrograms,
+    session: &Session,
     context: &Context,
 ) -> Result<(Assessment, CustodyReport)> {
     let args = ServiceVerifyArgs {
         accept: risks.to_vec(),
         requires_all_shares,
+        is_step: true,
         ..ServiceVerifyArgs::default()
     };
-    context
-        .online(async |session| verify(&args, expected, session, context).await)
-        .await
+    verify(&args, expected, session, context).await
 }
 
 async fn verify(
@@ -156,12 +159,34 @@ async fn verify(
     let outcome = session
         .record_verification(&assessment, &report, invitation.as_ref(), &args.accept)
         .await?;
-    print(&assessment, &protection, &report, outcome == Verdict::Verified, context)?;
+    let has_passed = outcome == Verdict::Verified;
+    if args.is_step && has_passed && !context.verbose && is_ordinary_without_tee(&assessment) {
+        // A founder that is still alone has nobody else to be warned about.
+        let warnings = further_warnings(&assessment.findings).filter(|_| assessment.members.len() > 1);
+        warnings.for_each(|finding| context.note(format!("warning: {}", one_line(&finding.text))));
+    } else {
+        print(&assessment, &protection, &report, has_passed, context)?;
+    }
     match outcome {
         Verdict::Verified => Ok((assessment, report)),
         Verdict::NotVerifiable => Err(CliError::Verdict(Exit::NotVerifiable)),
         Verdict::NotAsExpected => Err(CliError::Verdict(Exit::NotAsExpected)),
     }
+}
+
+/// Returns whether the service has the default rules and equal members, and its host can do anything. The report then
+/// adds nothing to its warnings.
+fn is_ordinary_without_tee(assessment: &Assessment) -> bool {
+    let is_equal = |member: &Member| member.recovery_role == "Participant" && roles(member) == "votes";
+    assessment.judged.platform == VIRTUAL_PLATFORM
+        && assessment.constitution == sandbox::DEFAULT_CONSTITUTION
+        && assessment.members.iter().all(is_equal)
+}
+
+/// Returns the warnings that do not follow from the host's power over a node without a TEE.
+fn further_warnings(findings: &[Finding]) -> impl Iterator<Item = &Finding> {
+    let warnings = findings.iter().filter(|finding| finding.level >= Level::Warning);
+    warnings.filter(|finding| ![EVIDENCE, RESUME, SERVICE_KEY].contains(&finding.what))
 }
 
 fn print(

@@ -203,7 +203,13 @@ impl TextTarget<'_> {
             let people = MemberDirectory::new(session.members().await.unwrap_or_default());
             let name = people.name(&proposer);
             let who = format!("Vote against the proposal, or ask {name} to withdraw it (`{withdraw}`)");
-            (who, context.command(&format!("{noun} vote {named} --reject")))
+            (
+                who,
+                context.command(&match self.kind {
+                    workflows::TextKind::UserDocument => "review".to_owned(),
+                    _ => format!("review {} --reject", short(proposal)),
+                }),
+            )
         };
         let propose = context.command(&format!("{noun} propose {named}"));
         let steps = [Some(end), again, Some(propose)].into_iter().flatten();

@@ -8,7 +8,7 @@ use toolkit::{
 };
 use workflows::check::check_actions;
 
-use super::key_facts::KeyFacts;
+use super::changes::note_changes;
 use crate::{
     context::{Context, Session},
     support::{personal_data::PublishPersonalDataArgs, review::ReviewText},
@@ -66,7 +66,7 @@ async fn check_before_proposing(actions: &[Action], session: &Session, context: 
     if let Some(error) = findings.iter().find(|finding| finding.is_error()) {
         return Err(CliError::usage(error.text.clone()));
     }
-    KeyFacts::fetch(actions, session).await?.note(context);
+    note_changes(actions, session, context).await?;
     findings.iter().for_each(|finding| context.note(finding));
     Ok(())
 }
@@ -75,7 +75,7 @@ async fn check_before_proposing(actions: &[Action], session: &Session, context: 
 /// verbatim.
 pub(crate) async fn print_findings(actions: &[Action], session: &Session, context: &Context) -> Result {
     let findings = check_actions(actions, session).await?;
-    KeyFacts::fetch(actions, session).await?.note(context);
+    note_changes(actions, session, context).await?;
     findings.iter().for_each(|finding| context.note(finding));
     Ok(())
 }
@@ -158,7 +158,7 @@ impl ProposeOptions {
         } else {
             made
         };
-        ProposalOutcome::from_actions(actions, None, after, session).await
+        ProposalOutcome::from_actions(actions, after, session).await
     }
 }
 
@@ -183,17 +183,11 @@ impl ProposalOutcome {
         } else {
             Vec::new()
         };
-        Self::from_actions(&actions, None, proposal, session).await
+        Self::from_actions(&actions, proposal, session).await
     }
 
-    /// Like [`Self::fetch`], but for a proposal whose actions are already known. Pass `people` if the members have already
-    /// been fetched.
-    pub(super) async fn from_actions(
-        actions: &[Action],
-        people: Option<MemberDirectory>,
-        proposal: Proposal,
-        session: &Session,
-    ) -> Result<Self> {
+    /// Like [`Self::fetch`], but for a proposal whose actions are already known.
+    pub(super) async fn from_actions(actions: &[Action], proposal: Proposal, session: &Session) -> Result<Self> {
         let me = session.me();
         let is_me = |id: &String| Some(id.as_str()) == me;
         let mut ballot_failures = proposal.vote_failures.iter().flatten();
@@ -210,14 +204,11 @@ impl ProposalOutcome {
         if !outcome.proposal.is_open() {
             return Ok(outcome);
         }
-        let people = match people {
-            Some(people) => people,
-            None => MemberDirectory::new(session.members().await?),
-        };
+        let (members, deciders) = tokio::try_join!(session.members(), session.deciders(actions))?;
+        let people = MemberDirectory::new(members);
         if actions.iter().any(|action| action.name == "remove_member") {
             outcome.removals = decided_removals(id, &people, session).await?;
         }
-        let deciders = session.deciders(actions).await?;
         if actions.iter().any(|action| action.name == "set_contract") {
             let invited = people
                 .iter()
@@ -296,14 +287,14 @@ impl ProposalOutcome {
                     )
                 }
                 names => {
-                    let vote = format!("proposal vote {short} --accept");
-                    let vote = if self.awaits_me {
-                        context.command(&vote)
+                    let review = format!("review {short}");
+                    let review = if self.awaits_me {
+                        context.command(&review)
                     } else {
-                        format!("cgs proposal show {short} && cgs {vote}")
+                        format!("cgs {review}")
                     };
                     format!(
-                        "; waiting for votes from {}\nthey can vote with: {vote}",
+                        "; waiting for votes from {}\nthey can vote with: {review}",
                         names.join(", ")
                     )
                 }

@@ -103,9 +103,18 @@ pub struct CurrentData {
 impl CurrentData {
     pub async fn read(contract: &str, name: &str, owner: &Owner<'_>) -> Result<Self> {
         let service = owner.service;
-        let lineage = Lineage::read_current(contract, service).await?;
-        let read_at = service.precondition(contract).await?;
-        let granted = own_input(contract, name, service).await?;
+        let reading = async { Ok(service.precondition(contract).await?) };
+        let (lineage, read_at) = tokio::try_join!(Lineage::read_current(contract, service), reading)?;
+        // Everything that a withdrawal can change is read after that position.
+        let (_, granted, purpose, budgets, table) = tokio::join!(
+            // The check of the name shares this response.
+            service.secrets(contract),
+            own_input(contract, name, service),
+            Purpose::read(service, contract),
+            service.budgets(contract),
+            own_table(contract, name, service)
+        );
+        let granted = granted?;
         let mut recorded = RecordedData::in_lineage(&lineage, name, owner)?.granted;
         if let Some(data) = &recorded
             && !is_current(data, &lineage, owner).await?
@@ -120,10 +129,10 @@ impl CurrentData {
         Ok(Self {
             contract: contract.to_owned(),
             name: name.to_owned(),
-            purpose: Purpose::read(service, contract).await?,
-            has_budget: !or_default(service.budgets(contract).await)?.is_empty(),
+            purpose: purpose?,
+            has_budget: !or_default(budgets)?.is_empty(),
             read_at,
-            table: own_table(contract, name, service).await?,
+            table: table?,
             granted,
             recorded,
             was_raw,

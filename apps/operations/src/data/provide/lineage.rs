@@ -21,13 +21,18 @@ impl Lineage {
 
     /// Like [`Self::read`], but fails if the contract has been replaced itself.
     pub(super) async fn read_current(contract: &str, service: &Service) -> Result<Self> {
-        service.contract(contract).await?;
-        if let Some(next) = successor(contract, service).await? {
+        let (found, next, lineage) = tokio::join!(
+            service.contract(contract),
+            successor(contract, service),
+            Self::read(contract, service)
+        );
+        found?;
+        if let Some(next) = next? {
             return Err(usage!(
                 "{contract} has been replaced, so manage its data under {next} instead"
             ));
         }
-        Self::read(contract, service).await
+        lineage
     }
 
     pub(super) fn contracts(&self) -> impl Iterator<Item = &str> {

@@ -423,8 +423,7 @@ prompts_are_answered() {
         case "$*" in
             "member invite birch.pem") answers=$(as birch; command cgs join --name birch --output json | jq -r .code) ;;
             "join birch-invitation.json"*) answers=$'y\ny' ;;
-            "contract vote "*) answers=accept ;;
-            "result review "*) answers=approve ;;
+            review*) answers=approve ;;
             *) command cgs "$@"; return ;;
         esac
         script --quiet --return --command "cgs ${*@Q}" /dev/null <<< "$answers"

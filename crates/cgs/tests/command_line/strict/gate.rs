@@ -274,6 +274,10 @@ fn second_profile_inherits_only_signed_acceptances() {
     for profile in ["birch", "laptop"] {
         let said = put(profile, "").expect_exit(13);
         assert!(said.contains("--accept sole-decryptor"), "{said}");
+        // A digest accepts exactly the causes that were listed with it.
+        let digest = said.split_whitespace().last().unwrap();
+        put(profile, &format!("--accept {}", "0".repeat(digest.len()))).expect_exit(13);
+        put(profile, &format!("--accept {digest}")).expect_exit(0);
     }
     succeed(birch, &["--profile birch service acknowledge --accept sole-decryptor"]);
     put("laptop", "").expect_exit(0);

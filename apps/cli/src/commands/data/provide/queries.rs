@@ -155,7 +155,7 @@ async fn suggest(
     if args.queries.person.is_none() && inherited_table(session, contract, name, me).await?.is_some() {
         return Err(usage!(
             "{name} is a table of the contract that {contract} has replaced. To keep its description and its analyses, \
-             first run `cgs table carry-over {contract}`. To describe it anew, pass --person COLUMN"
+             first run `cgs review {contract}`. To describe it anew, pass --person COLUMN"
         ));
     }
     let options = ReadOptions {

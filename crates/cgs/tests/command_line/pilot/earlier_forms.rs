@@ -1,4 +1,5 @@
-//! Types `docs/tutorials/pilot.md`, and counts what it costs.
+//! Types a pilot with a custom workload, in the commands that `cgs review` and the presets have superseded. The tutorial
+//! itself is typed by `tests/packages/test_pilot.py`.
 //!
 //! Every typed command counts, and so does the workload's call of cgs. A file counts when it is copied between two
 //! home directories. A wait is a change of turn between the provider and the partners. The partners do not wait for
@@ -7,7 +8,7 @@
 use std::{collections::BTreeMap, fs, path::Path};
 
 use super::organisation::Organisation;
-use crate::support::{free_port, shell::project};
+use crate::support::free_port;
 
 const PROVIDER: &str = "helio";
 
@@ -111,13 +112,12 @@ impl Pilot {
 }
 
 fn page() -> String {
-    fs::read_to_string(project().join("docs/tutorials/pilot.md")).unwrap()
+    include_str!("earlier_forms.txt").to_owned()
 }
 
 #[test]
 #[ignore = "needs curl"]
 fn pilot_takes_20_commands_6_files_and_4_waits() {
-    assert!(page().split_whitespace().count() <= 2500);
     let pilot = Pilot::follow(&page());
     let Pilot {
         commands, files, waits, ..

@@ -1,0 +1,167 @@
+//! `cgs contract amend`: proposes a change to an accepted contract, starting from what is in force.
+
+use std::path::PathBuf;
+
+use client::{Action, ContractState};
+use protocol::terms::{Terms, TermsDocument};
+use serde_json::Value;
+use toolkit::{
+    error::{CliError, Result, argument, bail},
+    files::Source,
+    members::MemberDirectory,
+    output::one_line,
+};
+use workflows::{
+    CurrentText, DraftDetails, Seal, TextKind,
+    terms::{amendment, presets},
+};
+
+use super::{
+    preset::NodeHostArgs,
+    write::{self, ExtendArgs},
+};
+use crate::{
+    context::{Context, Session},
+    support::{draft::TextTarget, gate::AcceptArgs, voting},
+};
+
+/// Propose a change to an accepted contract
+///
+/// Everything that you do not change stays as it is, and all parties must approve the change with `cgs
+/// review`. A later end, a higher limit or budget, a party's new ID and a first reviewer change the
+/// contract in place.
+///
+///   cgs contract amend study --until 2027-12-31 --vote
+///   cgs contract amend study --budget "privacy of people: rho 2"
+///
+/// A new owner or a new text needs a replacement, which gets the next ID, such as study-2. It copies the
+/// terms and the attestation policy, and inherits the data, the consent and the spent budget. The owners
+/// then sign their tables, queries and jobs again with `cgs review`. Approved results stay available to
+/// their original recipients, under the old ID.
+///
+///   cgs contract amend study --add-owner cedar --vote
+#[derive(Debug, clap::Args)]
+#[command(verbatim_doc_comment)]
+pub(crate) struct AmendArgs {
+    #[command(flatten)]
+    extension: ExtendArgs,
+    /// Add a member that provides data. It becomes a party, a reviewer and a recipient; can be repeated
+    #[arg(long = "add-owner", value_name = "MEMBER", conflicts_with_all = ["parties", "first"])]
+    owners: Vec<String>,
+    /// Replace the contract's text
+    #[arg(long, short, value_name = "FILE", conflicts_with_all = ["parties", "first"])]
+    file: Option<PathBuf>,
+    /// ID of the replacement [default: the contract's ID with the next number]
+    #[arg(long = "as", value_name = "ID")]
+    replacement: Option<String>,
+    #[command(flatten)]
+    hosts: NodeHostArgs,
+    #[command(flatten)]
+    risks: AcceptArgs,
+}
+
+pub(super) async fn run(args: &AmendArgs, session: &Session, context: &Context) -> Result {
+    if !args.owners.is_empty() || args.file.is_some() {
+        return args.risks.deposit(context, replace(args, session, context)).await;
+    }
+    if args.replacement.is_some() || args.hosts.is_given() {
+        return Err(argument!(
+            "--as and --node-host describe a replacement, so they need --add-owner or --file"
+        ));
+    }
+    args.risks
+        .deposit(context, write::extend(&args.extension, session, context))
+        .await
+}
+
+async fn replace(args: &AmendArgs, session: &Session, context: &Context) -> Result {
+    let old = &args.extension.id;
+    session.require_accepted(old).await?;
+    let (current, policy) = tokio::try_join!(TextKind::Contract.read(session, old), session.policy_status(old))?;
+    let text = match &args.file {
+        Some(file) => Source {
+            file: file.clone(),
+            text: false,
+        }
+        .read()?,
+        None if current.seal == Seal::Closed => {
+            bail!("you cannot read the sealed text of {old}, so you cannot copy it")
+        }
+        None => current.data.clone(),
+    };
+    let terms = Value::from(amended_terms(args, session, context).await?.to_json());
+    let id = args.replacement.clone().unwrap_or_else(|| amendment::next_id(old));
+    let details = DraftDetails {
+        terms: Some(terms.clone()),
+        ..DraftDetails::default()
+    };
+    let purpose = operations::terms::purpose::PurposeChoice::new(current.purpose);
+    let target = TextTarget::new(TextKind::Contract, &id, session, context)
+        .with_details(details)
+        .with_purpose(Some(purpose));
+    let draft = target.ensure(&text, None).await?;
+    check_draft(&draft, (&text, &terms), &current)?;
+    if policy.next.is_some() || !amendment::admits_only_trusted_hosts(&policy.present.claims) {
+        context.note(format!(
+            "warning: {id} gets the attestation policy that is in force, but no deployment and no scheduled policy. A clean room whose measured configuration contains the contract's ID needs a new policy"
+        ));
+    }
+    let policy = amendment::copy_policy(&policy.present.claims)
+        .into_iter()
+        .map(|change| change.action(&id));
+    let actions: Vec<Action> = draft.action().into_iter().chain(policy).collect();
+    context.note(format!(
+        "proposing {id}, which replaces {old} once all parties have approved it"
+    ));
+    voting::propose(session, context, &actions, args.extension.proposing).await
+}
+
+async fn amended_terms(args: &AmendArgs, session: &Session, context: &Context) -> Result<Terms> {
+    let ExtendArgs { id: old, ends, .. } = &args.extension;
+    ends.check_not_expired()?;
+    let (status, members) = tokio::try_join!(session.contract_terms(old), session.members())?;
+    if let Some(successor) = &status.replaced_by {
+        bail!("{old} has been replaced. Amend {} instead", one_line(successor));
+    }
+    let in_force = status.terms.as_ref().map(TermsDocument::from).unwrap_or_default();
+    if in_force.unknown().next().is_some() {
+        bail!("{old} has terms that this version of cgs cannot copy. Upgrade cgs");
+    }
+    let people = MemberDirectory::new(members);
+    let mut changes = Terms::default();
+    ends.add_to(&mut changes, &people, session.me())?;
+    ends.remark().into_iter().for_each(|remark| context.note(remark));
+    let mut terms = amendment::replacing(old, in_force.known, changes);
+    if args.owners.is_empty() {
+        return Ok(terms);
+    }
+    let hosts = args.hosts.ids(&people, session).await?;
+    for owner in people.ids(&args.owners)? {
+        if terms
+            .results
+            .as_ref()
+            .is_some_and(|results| results.reviewers.contains(&owner))
+        {
+            bail!("{} is already an owner in {old}", one_line(people.name(&owner)));
+        }
+        let added = presets::add_owner(&mut terms, &owner, &hosts);
+        added.map_err(|why| argument!("{why}. Write the replacement with `cgs contract create --replaces {old}`"))?;
+    }
+    Ok(terms)
+}
+
+/// An interrupted attempt leaves the draft behind, but any member can also have written another under its ID.
+fn check_draft(draft: &CurrentText, (text, terms): (&Value, &Value), replaced: &CurrentText) -> Result {
+    let is_same = draft.data == *text && draft.purpose == replaced.purpose && draft.terms.as_ref() == Some(terms);
+    match (is_same, draft.state) {
+        (true, ContractState::Draft) => Ok(()),
+        (true, _) => bail!(
+            "{} has already been proposed. To see who has yet to vote, run `cgs status`",
+            draft.id
+        ),
+        (false, _) => Err(CliError::Conflict(format!(
+            "nothing was proposed, because another contract has the ID {}. Choose an ID with --as",
+            draft.id
+        ))),
+    }
+}

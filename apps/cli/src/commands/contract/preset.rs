@@ -1,0 +1,136 @@
+//! The options with which `cgs contract propose` also writes the draft.
+
+use std::path::PathBuf;
+
+use client::{ClientError, ContractState};
+use operations::terms::{args::ExpiryAndLimitArgs, purpose::PurposeChoice};
+use protocol::terms::Terms;
+use serde_json::Value;
+use toolkit::{
+    error::{Result, argument},
+    files::Source,
+    members::MemberDirectory,
+    output::Table,
+};
+use workflows::{
+    DraftDetails, TextKind,
+    terms::{default_budget, presets},
+};
+
+use crate::{
+    context::{Context, Results, Session},
+    support::{
+        draft::{Base, TextTarget},
+        terms,
+    },
+};
+
+/// A new contract's text, and the few choices from which its terms follow.
+#[derive(Debug, clap::Args)]
+pub(super) struct PresetArgs {
+    /// Create the contract from this text, in Markdown, YAML or JSON, instead of proposing an existing draft
+    #[arg(long, short, value_name = "FILE", requires_all = ["owners", "purpose"], conflicts_with = "base")]
+    file: Option<PathBuf>,
+    /// What the contract is for, which decides how `cgs data provide` imports tables
+    #[arg(long = "for", value_enum, value_name = "PURPOSE", requires = "file")]
+    purpose: Option<PurposeChoice>,
+    /// A member that provides data. It is a party, must approve every result, and receives the results; can be repeated
+    #[arg(long = "owner", value_name = "MEMBER", requires = "file")]
+    owners: Vec<String>,
+    #[command(flatten)]
+    hosts: NodeHostArgs,
+    #[command(flatten)]
+    ends: ExpiryAndLimitArgs,
+}
+
+#[derive(Debug, clap::Args)]
+pub(super) struct NodeHostArgs {
+    /// The member that hosts the service's nodes, and so reads a result last; can be repeated [default: the founder]
+    #[arg(long = "node-host", value_name = "MEMBER")]
+    node_hosts: Vec<String>,
+}
+
+impl NodeHostArgs {
+    pub(super) fn is_given(&self) -> bool {
+        !self.node_hosts.is_empty()
+    }
+
+    pub(super) async fn ids(&self, people: &MemberDirectory, session: &Session) -> Result<Vec<String>> {
+        if self.is_given() {
+            return people.ids(&self.node_hosts);
+        }
+        let founders = presets::founders(session).await?;
+        founders.ok_or_else(|| {
+            argument!("the service has not recorded its founder. Say who hosts the nodes with --node-host MEMBER")
+        })
+    }
+}
+
+impl PresetArgs {
+    /// Writes the draft and prints its terms, if the options describe a new contract.
+    pub(super) async fn create(&self, id: &str, session: &Session, context: &Context) -> Result {
+        let Some(file) = &self.file else {
+            if self.hosts.is_given() || !self.ends.is_empty() {
+                return Err(argument!(
+                    "--node-host, --until, --limit and --budget describe a new contract, so they need --file"
+                ));
+            }
+            return Ok(());
+        };
+        let people = MemberDirectory::new(session.members().await?);
+        let terms = Value::from(self.terms(&people, session).await?.to_json());
+        self.ends.remark().into_iter().for_each(|remark| context.note(remark));
+        let quiet = context.for_step(&session.profile, Results::Hidden);
+        let details = DraftDetails {
+            terms: Some(terms.clone()),
+            ..DraftDetails::default()
+        };
+        let draft = TextTarget::new(TextKind::Contract, id, session, &quiet);
+        // A rejection leaves the draft behind, and repeating the command revises its text. The ledger keeps the earlier one.
+        let earlier = TextKind::Contract.read(session, id).await.ok();
+        let earlier =
+            earlier.filter(|earlier| earlier.state == ContractState::Draft && earlier.terms.as_ref() == Some(&terms));
+        let base = earlier.map(|earlier| Base::at(earlier.version));
+        if base.is_some() {
+            context.note(format!(
+                "note: this replaces the text of the draft {id}, which has the same terms"
+            ));
+        }
+        let source = Source {
+            file: file.clone(),
+            text: false,
+        };
+        draft
+            .with_details(details)
+            .with_purpose(self.purpose)
+            .write(&source, base.as_ref())
+            .await?;
+        let mut table = Table::pairs();
+        terms::describe(&mut table, &terms, None, &people);
+        context.note(table.to_string().trim_end());
+        Ok(())
+    }
+
+    async fn terms(&self, people: &MemberDirectory, session: &Session) -> Result<Terms> {
+        let me = session.me().ok_or(ClientError::NoIdentity)?;
+        self.ends.check_not_expired()?;
+        self.ends.check_windows(people, Some(me))?;
+        let owners = people.ids(&self.owners)?;
+        let hosts = self.hosts.ids(people, session).await?;
+        let mut terms = presets::for_owners(me, &owners, &hosts)
+            .map_err(|why| argument!("{why}. Say who hosts them with --node-host MEMBER"))?;
+        self.ends.add_to(&mut terms, people, Some(me))?;
+        if self.purpose == Some(PurposeChoice::Queries) {
+            if terms.budgets.is_empty() {
+                terms
+                    .budgets
+                    .extend(default_budget::with_total(default_budget::TOTAL, false));
+            }
+            let reviewers = terms.results.as_ref().map(|results| results.reviewers.clone());
+            for budget in terms.budgets.iter_mut().filter(|budget| budget.owners.is_none()) {
+                budget.owners.clone_from(&reviewers);
+            }
+        }
+        Ok(terms)
+    }
+}

@@ -1,0 +1,82 @@
+//! `cgs query`: private queries on the parties' tables, from the first try to the answer.
+
+use toolkit::error::Result;
+
+use crate::{
+    commands::{
+        analysis::{self, ProposeArgs, options::AnalysisArgs},
+        question::{self, AskArgs, ListArgs},
+        user_document,
+    },
+    context::Context,
+    support::draft::OutputFile,
+};
+
+/// Subcommands.
+#[derive(Debug, clap::Subcommand)]
+pub(crate) enum QueryCommand {
+    /// Check a query, and show its margins of error and a preview
+    ///
+    /// The query is written in a subset of SQL or in the query language. The command reads the contract's
+    /// table descriptions, translates SQL, and runs the query on synthetic rows. It changes nothing in the
+    /// service and uses no privacy budget. It exits with 1 if the query has an error or lacks a bound.
+    ///
+    /// Requires Python 3.10 or later. Missing Python packages are downloaded on first use.
+    ///
+    ///   cgs query try study wards.sql
+    ///   cgs query try study spending.sql --bound spent=0..3000 --unit spent=EUR
+    #[command(verbatim_doc_comment)]
+    Try(AnalysisArgs),
+    /// Check a query and propose it to the owners of its privacy budgets
+    ///
+    /// SQL is not stored: the owners sign its translation into the query language, with `cgs review`.
+    ///
+    ///   cgs query propose study spending.sql --bound spent=0..3000 --vote
+    ///   cgs query propose study wards.sql --title "Patients by ward" --parameter youngest=18..70
+    #[command(verbatim_doc_comment)]
+    Propose(ProposeArgs),
+    /// Run an approved query
+    ///
+    /// A clean room answers the query once and charges its budgets. The reviewers must approve the answer
+    /// before its recipients can read it.
+    ///
+    /// If the query has already been run with the same parameters, the command shows that run and charges
+    /// nothing. After a table has been refreshed, pass --again for a new answer.
+    ///
+    ///   cgs query run study spending --review
+    ///   cgs query run study wards youngest=60 --wait
+    #[command(verbatim_doc_comment)]
+    Run(AskArgs),
+    /// List the queries that have been run under a contract, and their status
+    ///
+    ///   cgs query list study
+    ///   cgs query list study --limit 20
+    #[command(verbatim_doc_comment)]
+    List(ListArgs),
+    /// Show a proposed or approved query, with its approvers, cost and margins of error
+    ///
+    ///   cgs query show study spending
+    #[command(verbatim_doc_comment)]
+    Show {
+        /// Contract ID
+        contract: String,
+        /// Name of the query
+        name: String,
+    },
+}
+
+pub(crate) async fn run(verb: &QueryCommand, context: &Context) -> Result {
+    match verb {
+        QueryCommand::Try(args) => analysis::check(args, context).await,
+        QueryCommand::Propose(args) => analysis::propose(args, context).await,
+        QueryCommand::Run(args) => question::ask(args, context).await,
+        QueryCommand::List(args) => question::list(args, context).await,
+        QueryCommand::Show { contract, name } => {
+            let showing = context.online(async |session| {
+                let document = question::fetch_analysis(contract, name, session).await?;
+                user_document::show(&document.id, None, &OutputFile::default(), session, context).await
+            });
+            showing.await
+        }
+    }
+}

@@ -1,0 +1,378 @@
+//! `cgs review`: shows each decision that waits for the caller, and signs the answer.
+
+mod carry_over;
+mod decision;
+mod document;
+mod proposal;
+mod result;
+
+use std::{collections::BTreeSet, path::PathBuf};
+
+use client::{Names, with_shared_reads};
+use serde_json::{Value, json};
+use toolkit::{
+    error::{CliError, Result, argument, usage},
+    output::{confirmation, one_line},
+};
+use workflows::{
+    decisions::Subject,
+    tasks::{Agenda, Checklist},
+};
+
+use crate::{
+    commands::result::lookup,
+    context::{Context, Results, Session},
+    support::{gate::AcceptArgs, next_steps::review_command},
+};
+use decision::{Decision, Verdict};
+use result::ResultFiles;
+
+/// Approve or reject whatever waits for you
+///
+/// Shows each new member, contract, policy, query, job and result that waits for your decision, with
+/// what it changes. On a terminal, it then asks you to approve, reject or decide later.
+/// Each decision gets its own signature.
+///
+///   cgs review
+///   cgs review study
+///   cgs review study spend
+///
+/// Without a terminal, it signs nothing, and prints each item's digest. A script approves one item by
+/// naming that digest, so that it signs exactly what was checked:
+///
+///   cgs review study --output json
+///   cgs review study spend --approve --digest 5d41402a...
+///   cgs review study spend --reject --reason "line 12 prints rows"
+#[derive(Debug, Default, clap::Args)]
+#[command(verbatim_doc_comment)]
+pub(crate) struct ReviewArgs {
+    /// Only review this contract's items. For an item without a contract, such as a new member, its ID
+    contract: Option<String>,
+    /// Only review this item: a job's or query's name, a result's file name, or an ID from `cgs status`
+    item: Option<String>,
+    /// Approve the item without asking
+    #[arg(long, requires_all = ["contract", "digest"], conflicts_with = "reject")]
+    approve: bool,
+    /// Reject the item without asking
+    #[arg(long, requires = "contract")]
+    reject: bool,
+    /// Decide only if the item has this digest
+    #[arg(long, value_name = "HEX", requires = "contract", value_parser = cli_support::arguments::hex::<64>)]
+    digest: Option<String>,
+    /// Reason for the rejection. Only that of a result is kept out of the public ledger
+    #[arg(long, value_name = "TEXT", requires = "reject")]
+    reason: Option<String>,
+    /// Encrypted file of a result that the service does not store
+    #[arg(long, value_name = "FILE", requires_all = ["item", "to"])]
+    file: Option<PathBuf>,
+    /// Save the result to this new file, or unpack a run's output into this new directory
+    #[arg(long, value_name = "PATH", requires = "item")]
+    to: Option<PathBuf>,
+    #[command(flatten)]
+    risks: AcceptArgs,
+}
+
+/// A subject with its contract.
+type Item = (Option<String>, Subject);
+
+/// One run of the command.
+struct Review<'a> {
+    args: &'a ReviewArgs,
+    session: &'a Session,
+    /// Prints the descriptions, as text.
+    display: Context,
+    is_interactive: bool,
+}
+
+pub(crate) async fn run(args: &ReviewArgs, context: &Context) -> Result {
+    context
+        .online(async |session| {
+            let review = Review::new(args, Results::Printed, session, context);
+            let reviewed = match args.verdict() {
+                Some(verdict) => vec![Box::pin(review.decide_one(verdict)).await?],
+                None => Box::pin(review.go_through()).await?,
+            };
+            if let Some(item) = args.item.as_ref().filter(|_| reviewed.is_empty()) {
+                return Err(not_waiting(item));
+            }
+            if !context.output.is_json() && !reviewed.is_empty() {
+                return Ok(());
+            }
+            context.show(&reviewed, || {
+                context.complete("nothing waits for your decision. To see who acts next, run `cgs status`")
+            })
+        })
+        .await
+}
+
+/// Continues another command with the decisions that wait for the caller, or with one item of a contract. Returns
+/// whether there were any.
+pub(crate) async fn continue_with(item: Option<(&str, &str)>, session: &Session, context: &Context) -> Result<bool> {
+    let args = ReviewArgs {
+        contract: item.map(|(contract, _)| contract.to_owned()),
+        item: item.map(|(_, item)| item.to_owned()),
+        ..ReviewArgs::default()
+    };
+    let review = Review::new(&args, Results::AsNotes, session, context);
+    Ok(!Box::pin(review.go_through()).await?.is_empty())
+}
+
+impl ReviewArgs {
+    fn verdict(&self) -> Option<Verdict> {
+        match (self.approve, self.reject) {
+            (true, _) => Some(Verdict::Approve),
+            (_, true) => Some(Verdict::Reject(self.reason.clone())),
+            _ => None,
+        }
+    }
+
+    /// Returns the items that the arguments select. An exact name takes precedence over the name of a job.
+    fn select(&self, mut items: Vec<Item>) -> Vec<Item> {
+        let Some(first) = self.contract.as_deref() else {
+            return items;
+        };
+        let is_in_contract = |(contract, _): &Item| contract.as_deref() == Some(first);
+        let Some(typed) = self.item.as_deref() else {
+            let is_proposal =
+                |(_, subject): &Item| matches!(subject, Subject::Proposal(_)) && subject.is_named(first, None);
+            // Any member can name a contract like the ID of a proposal.
+            match items.iter().any(is_proposal) {
+                true => items.retain(is_proposal),
+                false => items.retain(is_in_contract),
+            }
+            return items;
+        };
+        items.retain(|item| is_in_contract(item) && item.1.is_named(typed, Some(first)));
+        let is_exact = |(_, subject): &Item| subject.name(Some(first)) == typed;
+        if items.iter().any(is_exact) && self.digest.is_none() {
+            items.retain(is_exact);
+        }
+        items
+    }
+}
+
+impl<'a> Review<'a> {
+    fn new(args: &'a ReviewArgs, results: Results, session: &'a Session, context: &Context) -> Self {
+        let is_interactive = confirmation::has_terminal() && !context.output.is_json();
+        // What is signed must appear on the terminal that asks, even if standard output is redirected.
+        let results = if is_interactive || context.output.is_json() {
+            Results::AsNotes
+        } else {
+            results
+        };
+        Self {
+            args,
+            session,
+            display: context.for_text(&session.profile, results),
+            is_interactive,
+        }
+    }
+
+    /// Returns the selected items that wait for the caller.
+    async fn waiting(&self) -> Result<Vec<Item>> {
+        let session = self.session;
+        let agenda = async {
+            let Some(contract) = &self.args.contract else {
+                return Agenda::read(session).await;
+            };
+            let members = session.members().await?;
+            // The argument can also be a proposal's ID.
+            let checklist = Checklist::read(session, contract, &members, &Names::new(&members)).await;
+            let checklist = workflows::check::unless_refused(checklist)?;
+            Ok(checklist
+                .map(|checklist| Agenda::from_checklist(checklist, session))
+                .unwrap_or_default())
+        };
+        let reading = async { tokio::join!(Box::pin(session.recent_inbox()), Box::pin(agenda)) };
+        let (inbox, agenda) = with_shared_reads(reading).await;
+        let inbox = inbox?;
+        let agenda = agenda.unwrap_or_else(|why| {
+            self.display
+                .note(format!("warning: could not look for anything to carry over: {why}"));
+            Agenda::default()
+        });
+        let mut decisions = agenda.decisions(&inbox);
+        let items = self.args.select(decisions.clone());
+        if let (Some(contract), Some(file_name), []) = (&self.args.contract, &self.args.item, items.as_slice())
+            && let Ok(result) = lookup::find(contract, file_name, session).await
+        {
+            let named = (Some(contract.clone()), Subject::Result(result.id));
+            decisions.retain(|item| *item == named);
+            return Ok(decisions);
+        }
+        if let Some(contract) = self.args.contract.as_ref().filter(|_| items.is_empty())
+            && !contract.bytes().all(|digit| digit.is_ascii_hexdigit())
+        {
+            session.contract(contract).await?;
+        }
+        Ok(items)
+    }
+
+    async fn load(&self, (contract, subject): &Item) -> Result<Decision> {
+        let files = ResultFiles {
+            file: self.args.file.clone(),
+            to: self.args.to.clone(),
+        };
+        with_shared_reads(Box::pin(Decision::load(
+            contract.as_deref(),
+            subject,
+            files,
+            self.session,
+        )))
+        .await
+    }
+
+    /// Shows every selected item. A signature can end or start other decisions, so the list is then read again. One
+    /// item's failure does not hide the others.
+    async fn go_through(&self) -> Result<Vec<Value>> {
+        let mut waiting = self.waiting().await?;
+        let mut seen = BTreeSet::new();
+        let mut reviewed = Vec::new();
+        let mut failure = None;
+        while let Some(item) = waiting.iter().find(|item| !seen.contains(*item)).cloned() {
+            if !seen.is_empty() {
+                self.display.note("");
+            }
+            match self.review(&item).await {
+                Ok((value, is_signed)) => {
+                    reviewed.extend(value);
+                    if is_signed && self.args.item.is_none() {
+                        waiting = self.waiting().await?;
+                    }
+                }
+                Err(error @ (CliError::Interrupted | CliError::Io(_))) => return Err(error),
+                Err(error) if waiting.len() == 1 => return Err(error),
+                Err(error) => {
+                    let name = one_line(item.1.name(item.0.as_deref()));
+                    self.display.remark(&format!("error: {name}: {error}"));
+                    failure = Some(CliError::Verdict(error.exit()));
+                }
+            }
+            seen.insert(item);
+        }
+        failure.map_or(Ok(reviewed), Err)
+    }
+
+    /// Shows an item, and asks for the decision if there is a terminal. Also returns whether anything was signed.
+    async fn review(&self, item: &Item) -> Result<(Option<Value>, bool)> {
+        let decision = self.load(item).await?;
+        if self
+            .args
+            .digest
+            .as_ref()
+            .is_some_and(|digest| !decision.has_digest(digest))
+        {
+            return Ok((None, false));
+        }
+        let can_approve = Box::pin(decision.show(self.session, &self.display)).await?;
+        if !self.is_interactive {
+            let command = self.display.command(&review_command(item.0.as_deref(), &item.1));
+            let approve =
+                can_approve.then(|| format!("to approve: {command} --approve --digest {}\n", decision.digest()));
+            self.display.show(&(), || {
+                format!("{}to reject:  {command} --reject", approve.unwrap_or_default())
+            })?;
+            return Ok((Some(to_json(item, &decision, None)), false));
+        }
+        let verdict = Box::pin(decision.ask(can_approve, self.session, &self.display)).await?;
+        if let Some(verdict) = &verdict {
+            self.sign(&decision, verdict).await?;
+        }
+        Ok((Some(to_json(item, &decision, verdict.as_ref())), verdict.is_some()))
+    }
+
+    /// Signs a script's decision on the one item that it has named.
+    async fn decide_one(&self, verdict: Verdict) -> Result<Value> {
+        let named = self
+            .args
+            .item
+            .as_deref()
+            .or(self.args.contract.as_deref())
+            .unwrap_or_default();
+        let items = self.waiting().await?;
+        let Some(digest) = &self.args.digest else {
+            // Without a digest, the name of a contract alone would select whatever happens to be waiting.
+            let is_named = |(_, subject): &&Item| self.args.item.is_some() || subject.is_named(named, None);
+            return match items.iter().filter(is_named).collect::<Vec<_>>().as_slice() {
+                [item] => self.decide(item, self.load(item).await?, &verdict).await,
+                [] if items.is_empty() => Err(not_waiting(named)),
+                _ => Err(ambiguous(&items)),
+            };
+        };
+        let mut matching = Vec::new();
+        for item in &items {
+            let decision = self.load(item).await?;
+            if decision.has_digest(digest) {
+                matching.push((item, decision));
+            }
+        }
+        match (matching.pop(), matching.is_empty()) {
+            (Some((item, decision)), true) => self.decide(item, decision, &verdict).await,
+            (Some(_), false) => Err(ambiguous(&items)),
+            (None, _) if items.is_empty() => Err(not_waiting(named)),
+            (None, _) => Err(CliError::Conflict(format!(
+                "nothing was signed, because {} does not have this digest. Review it again",
+                one_line(named)
+            ))),
+        }
+    }
+
+    async fn decide(&self, item: &Item, decision: Decision, verdict: &Verdict) -> Result<Value> {
+        if *verdict == Verdict::Approve {
+            decision.prepare_approval(self.session, &self.display)?;
+        }
+        self.sign(&decision, verdict).await?;
+        Ok(to_json(item, &decision, Some(verdict)))
+    }
+
+    async fn sign(&self, decision: &Decision, verdict: &Verdict) -> Result {
+        let signing = decision.sign(verdict, self.session, &self.display);
+        self.args.risks.deposit(&self.display, signing).await
+    }
+}
+
+fn to_json((contract, subject): &Item, decision: &Decision, verdict: Option<&Verdict>) -> Value {
+    json!({
+        "kind": decision.kind(),
+        "contract": contract,
+        "item": subject.name(contract.as_deref()),
+        "headline": decision.headline(),
+        "digest": decision.digest(),
+        "decision": verdict.map(Verdict::participle),
+    })
+}
+
+fn not_waiting(named: &str) -> CliError {
+    usage!(
+        "nothing named {:?} waits for your decision. To see what does, run `cgs status`",
+        one_line(named)
+    )
+}
+
+fn ambiguous(items: &[Item]) -> CliError {
+    let names: Vec<&str> = items
+        .iter()
+        .map(|(contract, subject)| subject.name(contract.as_deref()))
+        .collect();
+    argument!(
+        "nothing was signed. Name one of these items after its contract: {}",
+        one_line(&names.join(", "))
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn contract_cannot_take_the_place_of_a_proposal_with_its_name() {
+        let id = "4f2a91c07d55";
+        let proposal: Item = (None, Subject::Proposal(id.repeat(5)));
+        let decoy: Item = (Some(id.into()), Subject::Document("decoy".into()));
+        let args = ReviewArgs {
+            contract: Some(id.into()),
+            ..ReviewArgs::default()
+        };
+        assert_eq!(args.select(vec![decoy, proposal.clone()]), [proposal]);
+    }
+}

@@ -1,0 +1,190 @@
+//! One decision of any kind: how it is loaded, shown, asked for and signed.
+
+use client::UserBallot;
+use toolkit::{
+    error::{Result, bail},
+    output::confirmation,
+};
+use workflows::decisions::Subject;
+
+use super::{
+    carry_over::CarriedItem,
+    document::ProposedDocument,
+    proposal::OpenProposal,
+    result::{PendingResult, ResultFiles},
+};
+use crate::context::{Context, Session};
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Verdict {
+    Approve,
+    /// With an optional reason.
+    Reject(Option<String>),
+}
+
+/// What waits for a decision, as it was when it was loaded. Exactly this is shown and signed.
+pub(super) enum Decision {
+    Proposal(Box<OpenProposal>),
+    Document(Box<ProposedDocument>),
+    Result(Box<PendingResult>),
+    CarryOver(Box<CarriedItem>),
+}
+
+impl Verdict {
+    pub(super) fn participle(&self) -> &'static str {
+        match self {
+            Self::Approve => "approved",
+            Self::Reject(_) => "rejected",
+        }
+    }
+
+    fn ballot(&self) -> UserBallot {
+        match self {
+            Self::Approve => UserBallot::Accepted,
+            Self::Reject(_) => UserBallot::Rejected,
+        }
+    }
+
+    fn reason(&self) -> Option<&str> {
+        match self {
+            Self::Approve => None,
+            Self::Reject(reason) => reason.as_deref(),
+        }
+    }
+}
+
+impl Decision {
+    pub(super) async fn load(
+        contract: Option<&str>,
+        subject: &Subject,
+        files: ResultFiles,
+        session: &Session,
+    ) -> Result<Self> {
+        let contract = contract.unwrap_or_default();
+        Ok(match subject {
+            Subject::Proposal(id) => Self::Proposal(Box::pin(OpenProposal::load(id, session)).await?.into()),
+            Subject::Document(id) => Self::Document(Box::pin(ProposedDocument::load(id, session)).await?.into()),
+            Subject::Result(id) => Self::Result(
+                Box::pin(PendingResult::load(contract, id, files, session))
+                    .await?
+                    .into(),
+            ),
+            Subject::CarryOver(kind, name) => Self::CarryOver(
+                Box::pin(CarriedItem::load(contract, *kind, name, session))
+                    .await?
+                    .into(),
+            ),
+        })
+    }
+
+    pub(super) fn kind(&self) -> &'static str {
+        match self {
+            Self::Proposal(_) => "proposal",
+            Self::Document(document) => document.kind(),
+            Self::Result(_) => "result",
+            Self::CarryOver(_) => "carryOver",
+        }
+    }
+
+    /// Says in one sentence what the decision is about. The text can contain names that members chose.
+    pub(super) fn headline(&self) -> &str {
+        match self {
+            Self::Proposal(proposal) => &proposal.headline,
+            Self::Document(document) => &document.headline,
+            Self::Result(result) => &result.headline,
+            Self::CarryOver(item) => &item.headline,
+        }
+    }
+
+    pub(super) fn digest(&self) -> &str {
+        match self {
+            Self::Proposal(proposal) => proposal.digest(),
+            Self::Document(document) => document.digest(),
+            Self::Result(result) => result.digest(),
+            Self::CarryOver(item) => &item.digest,
+        }
+    }
+
+    pub(super) fn has_digest(&self, digest: &str) -> bool {
+        self.digest().eq_ignore_ascii_case(digest)
+    }
+
+    /// Prints everything that an approval would sign, and returns whether that has been possible.
+    pub(super) async fn show(&self, session: &Session, context: &Context) -> Result<bool> {
+        context.show(&(), || toolkit::output::one_line(self.headline()).into_owned())?;
+        match self {
+            Self::Proposal(proposal) => proposal.show(session, context).await?,
+            Self::Document(document) => document.show(session, context)?,
+            Self::Result(result) => return result.show(session, context).await,
+            Self::CarryOver(item) => item.show(context)?,
+        }
+        Ok(true)
+    }
+
+    /// Prints the warnings for a script's approval. A result's digest is known without reading the result, so the profile
+    /// must have been shown it before.
+    pub(super) fn prepare_approval(&self, session: &Session, context: &Context) -> Result {
+        match self {
+            Self::Proposal(proposal) => proposal.warn(context),
+            Self::Result(result) if !result.is_reviewed(session)? => {
+                bail!(
+                    "nothing was signed, because you have not been shown the whole result. Run this command without --approve and --digest first"
+                );
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// Asks for the decision on the terminal. Returns `None` if the member decides later.
+    pub(super) async fn ask(&self, can_approve: bool, session: &Session, context: &Context) -> Result<Option<Verdict>> {
+        let answer = match can_approve {
+            true => confirmation::ask_decision("Your decision", "approve", "reject")?,
+            false => {
+                let answer = confirmation::ask_line("Your decision: type reject, or press Enter to decide later:")?;
+                answer
+                    .filter(|answer| answer.eq_ignore_ascii_case("reject"))
+                    .map(|_| false)
+            }
+        };
+        if answer != Some(false) {
+            return Ok(answer.map(|_| Verdict::Approve));
+        }
+        let question = match self {
+            Self::Result(result) => {
+                context.note(result.reason_note(session).await?);
+                "Reason (optional):"
+            }
+            _ if self.takes_reason() => "Reason (optional, public in the ledger):",
+            _ => return Ok(Some(Verdict::Reject(None))),
+        };
+        Ok(Some(Verdict::Reject(
+            confirmation::ask_line(question)?.filter(|reason| !reason.is_empty()),
+        )))
+    }
+
+    fn takes_reason(&self) -> bool {
+        match self {
+            Self::Proposal(_) | Self::Result(_) => true,
+            Self::Document(document) => document.is_job(),
+            Self::CarryOver(_) => false,
+        }
+    }
+
+    /// Signs the verdict, and prints what follows.
+    pub(super) async fn sign(&self, verdict: &Verdict, session: &Session, context: &Context) -> Result {
+        let reason = verdict.reason();
+        if reason.is_some() && !self.takes_reason() {
+            bail!("nothing was signed, because the service records no reason for this item. Omit --reason");
+        }
+        let next = match self {
+            Self::Proposal(proposal) => {
+                return Box::pin(proposal.vote(verdict.ballot(), reason, session, context)).await;
+            }
+            Self::Document(document) => Box::pin(document.sign(verdict.ballot(), reason, session, context)).await?,
+            Self::Result(result) => Box::pin(result.sign(verdict.ballot(), reason, session, context)).await?,
+            Self::CarryOver(item) => Box::pin(item.sign(verdict.ballot(), session, context)).await?,
+        };
+        context.show(&(), || format!("you {} it. {next}", verdict.participle()))
+    }
+}

@@ -1,0 +1,113 @@
+//! The review of a result that a clean room has submitted.
+
+use std::path::PathBuf;
+
+use client::{CleanRoomResult, Names, ResultState, UserBallot};
+use crypto::shell_word;
+use toolkit::{
+    error::{CliError, Result},
+    output::one_line,
+};
+use workflows::{jobs::list_members, results::ResultVerdict, tables::read_terms};
+
+use crate::{
+    commands::result::{
+        decrypt::{self, OpenArgs},
+        readers,
+    },
+    context::{Context, Session},
+};
+
+/// The files of a result that the service does not store, or that cannot be shown as text.
+pub(super) struct ResultFiles {
+    pub(super) file: Option<PathBuf>,
+    pub(super) to: Option<PathBuf>,
+}
+
+pub(super) struct PendingResult {
+    pub(super) headline: String,
+    open: OpenArgs,
+    result: CleanRoomResult,
+}
+
+impl PendingResult {
+    pub(super) async fn load(contract: &str, id: &str, files: ResultFiles, session: &Session) -> Result<Self> {
+        Ok(Self {
+            headline: format!("The result {id} in {contract} waits for your review."),
+            open: OpenArgs::new(contract, id, files.file, files.to),
+            result: session.result(contract, id).await?,
+        })
+    }
+
+    /// The commitment covers the digest of the content, and everything else that the clean room has announced.
+    pub(super) fn digest(&self) -> &str {
+        &self.result.commitment
+    }
+
+    pub(super) fn is_reviewed(&self, session: &Session) -> Result<bool> {
+        Ok(session.has_reviewed(&self.open.contract, &self.result)?)
+    }
+
+    /// Returns whether the whole result has been shown. One that cannot be opened can still be rejected.
+    pub(super) async fn show(&self, session: &Session, context: &Context) -> Result<bool> {
+        let shown = Box::pin(decrypt::run_open(
+            &self.open,
+            self.result.clone(),
+            true,
+            session,
+            context,
+        ))
+        .await;
+        match shown {
+            Err(why @ CliError::Argument(_)) if self.open.to.is_none() => context.remark(&why.to_string()),
+            Err(why) if why.status() == Some(403) => context.remark(&format!("the result cannot be opened: {why}")),
+            shown => {
+                shown?;
+                if self.is_reviewed(session)? {
+                    readers::explain_approval(&self.open.contract, &self.result, session, context).await?;
+                    return Ok(true);
+                }
+            }
+        }
+        Ok(false)
+    }
+
+    pub(super) async fn reason_note(&self, session: &Session) -> Result<String> {
+        readers::reason_note(&self.open.contract, session).await
+    }
+
+    /// Signs the decision, and returns what follows.
+    pub(super) async fn sign(
+        &self,
+        ballot: UserBallot,
+        reason: Option<&str>,
+        session: &Session,
+        context: &Context,
+    ) -> Result<String> {
+        let contract = &self.open.contract;
+        let verdict = match ballot {
+            UserBallot::Accepted => ResultVerdict::Approve,
+            _ => ResultVerdict::Reject,
+        };
+        let after = verdict.sign(session, contract, &self.result, reason).await?;
+        Ok(match after.state {
+            ResultState::Pending => {
+                let (terms, members) = tokio::try_join!(read_terms(session, contract), session.members())?;
+                let mut others = terms.results.unwrap_or_default().reviewers;
+                others.retain(|reviewer| !after.approvals.contains(reviewer));
+                let others = list_members(&others, &Names::new(&members));
+                format!(
+                    "It has {} of {} approvals, and waits for {}",
+                    after.approvals.len(),
+                    after.needs,
+                    one_line(&others)
+                )
+            }
+            ResultState::Approved => {
+                let open = format!("result open {} {}", shell_word(contract), shell_word(&after.id));
+                format!("The recipients can now open it: {}", context.command(&open))
+            }
+            _ => "Its key has been deleted".to_owned(),
+        })
+    }
+}

@@ -1,0 +1,120 @@
+//! Which commands and options the help shows, and where it lists the others (D143). Every command stays available, and
+//! keeps its completions and its man page.
+
+/// The commands that `cgs --help` lists, each with the subcommands that its own help lists.
+pub(crate) const EVERYDAY: [(&str, &[&str]); 17] = [
+    ("demo", &[]),
+    ("join", &[]),
+    ("status", &[]),
+    ("review", &[]),
+    ("ui", &[]),
+    ("log", &[]),
+    ("audit", &["report"]),
+    ("contract", &["propose", "amend", "list", "show"]),
+    ("data", &["provide", "list", "remove", "store", "setup"]),
+    ("job", &["try", "propose", "run", "list", "show", "cancel"]),
+    ("query", &["try", "propose", "run", "list", "show"]),
+    ("result", &["list", "open", "verify"]),
+    ("consent", &["give", "withdraw"]),
+    ("room", &["run"]),
+    ("member", &["invite", "list", "remove"]),
+    ("service", &["create", "start", "stop", "verify", "backup", "recover"]),
+    ("profile", &["list", "use"]),
+];
+
+/// The options that the help shows for an everyday command that has more than ten. `--help-all` shows the others.
+#[rustfmt::skip]
+const EVERYDAY_OPTIONS: [(&str, &[&str]); 7] = [
+    ("contract propose", &["file", "for", "owner", "node-host", "until", "budget", "host-here", "container-policy", "vote"]),
+    ("contract amend", &["add-owner", "file", "until", "limit", "budget", "new-id", "first-reviewer", "as", "vote"]),
+    ("data provide", &["name", "raw", "sheet", "to", "accept", "allow-trusted-host", "share-columns", "column", "person", "widen"]),
+    ("data setup", &["remove", "allow-trusted-host", "no-store", "job-outputs", "vault", "transit-key", "key-vault", "accept"]),
+    ("job try", &["contract", "input", "table", "parameter", "set", "to", "main", "environment", "engine"]),
+    ("job propose", &["input", "later-versions", "parameter", "runs", "name", "title", "main", "environment", "engine", "vote"]),
+    ("room run", &["answers", "jobs", "environment", "work-dir", "data-dir", "data-url", "skip-check", "trusted-host-key"]),
+];
+
+/// A list of specialist commands, which `cgs help NAME` prints.
+pub(crate) struct Topic {
+    pub(crate) name: &'static str,
+    pub(crate) heading: &'static str,
+    pub(crate) commands: &'static [&'static str],
+}
+
+#[rustfmt::skip]
+pub(crate) const TOPICS: [Topic; 3] = [
+    Topic {
+        name: "govern",
+        heading: "Drafts, proposals, members and proofs",
+        commands: &[
+            "contract create", "contract edit", "contract update", "contract delete", "contract versions",
+            "contract diff", "contract text", "contract verify-text", "contract spending", "contract evidence",
+            "consent show", "proposal", "document", "user-document", "plan", "apply", "export", "constitution",
+            "option", "login", "profile show", "profile strict", "profile remove", "member keygen", "member show",
+            "member add", "member activate", "member set-data", "member renew", "member spare-key",
+            "member contest-removal", "user", "jwt-issuer", "ca-bundle", "event", "key-release", "receipt",
+            "statement", "ledger", "attestation",
+        ],
+    },
+    Topic {
+        name: "operate",
+        heading: "Running the service",
+        commands: &[
+            "node", "service info", "service certificate", "service open", "service acknowledge", "service set",
+            "service rehearse", "service rekey", "service refresh-shares", "service pod-authority",
+            "service rotate-pod-authority", "member confirm-restart", "member recover", "member rehearse",
+            "member review", "member confirm", "agent", "completions", "man",
+        ],
+    },
+    Topic {
+        name: "workloads",
+        heading: "Clean rooms, their data and their results",
+        commands: &[
+            "dev", "policy", "deployment", "software", "sidecar", "room keygen", "secret", "table", "data keygen",
+            "data encrypt", "data decrypt", "data upload", "data grant", "data open", "job key", "job statement",
+            "result show", "result follow", "result submit", "oidc", "ca", "signing",
+        ],
+    },
+];
+
+/// Earlier forms, each with the command that replaces it. They call the same code, and no hint names them.
+pub(crate) const SUPERSEDED: [(&str, &str); 15] = [
+    ("inbox", "status"),
+    ("contract vote", "review"),
+    ("proposal vote", "review"),
+    ("document vote", "review"),
+    ("user-document vote", "review"),
+    ("job approve", "review"),
+    ("result review", "review"),
+    ("result approve", "review"),
+    ("result reject", "review"),
+    ("table carry-over", "review"),
+    ("analysis", "query"),
+    ("ask", "query run"),
+    ("question", "query list"),
+    ("contract extend", "contract amend"),
+    ("ledger backup", "service backup"),
+];
+
+/// Returns whether the help of `noun` lists its subcommand `verb`.
+pub(crate) fn lists_verb(noun: &str, verb: &str) -> bool {
+    match EVERYDAY.iter().find(|(name, _)| *name == noun) {
+        Some((_, verbs)) => verbs.contains(&verb),
+        None => SUPERSEDED
+            .iter()
+            .all(|(old, _)| old.split_once(' ') != Some((noun, verb))),
+    }
+}
+
+/// Returns the options that a command's help shows, or `None` if it shows all of them.
+pub(crate) fn shown_options(path: &str) -> Option<&'static [&'static str]> {
+    let found = EVERYDAY_OPTIONS.iter().find(|(command, _)| *command == path);
+    found.map(|(_, options)| *options)
+}
+
+/// Returns whether a command's help leaves out specialist options or subcommands.
+pub(crate) fn has_more(path: &str) -> bool {
+    let mut specialist = TOPICS.iter().flat_map(|topic| topic.commands);
+    shown_options(path).is_some()
+        || specialist.any(|command| command.split_once(' ').is_some_and(|(noun, _)| noun == path))
+}
