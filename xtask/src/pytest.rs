@@ -109,6 +109,20 @@ pub(crate) const RUNS: &[Run] = &[
         ..DEFAULT
     },
     Run {
+        name: "packages::pilot",
+        needs: &["Node.js", "bubblewrap", "a working job sandbox"],
+        directory: "tests/packages",
+        files: Files::Only(&["test_pilot.py", "test_decisions.py", "test_round_trips.py"]),
+        ..DEFAULT
+    },
+    Run {
+        name: "packages::collaborations",
+        needs: &["Node.js", "bubblewrap", "a working job sandbox"],
+        directory: "tests/packages",
+        files: Files::Only(&["test_collaboration.py"]),
+        ..DEFAULT
+    },
+    Run {
         name: "packages::spark_join",
         needs: &["Node.js", "bubblewrap", "a working job sandbox", "Java", "PySpark"],
         topic: Some(Topic::Spark),

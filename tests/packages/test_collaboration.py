@@ -1,0 +1,136 @@
+"""Plays collaborations in which each member only does what `cgs status` prints.
+
+`CGS_SEEDS=1..50` plays more of them. An even seed is for jobs, and an odd seed for queries.
+"""
+
+from __future__ import annotations
+
+import os
+import random
+import re
+import time
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING
+
+import pytest
+
+import tools
+from organisations import CLAIMS, HOST, PATIENTS, Partners, partners
+
+if TYPE_CHECKING:
+    import subprocess
+    from pathlib import Path
+
+FIRST, _, LAST = os.environ.get("CGS_SEEDS", "1..2").partition("..")
+MEMBERS = (HOST, "ada", "birch", "cedar")
+TABLES = {"ada": ("patients.csv", PATIENTS), "birch": ("claims.csv", CLAIMS), "cedar": ("refills.csv", CLAIMS)}
+JOB = "SELECT ward, sum(amount) AS spent FROM patients JOIN claims USING (patient) GROUP BY ward -- {}\n"
+QUERY = "people in patients and claims\nby patients.ward\n"
+MAX_TURNS = 150
+
+
+@dataclass
+class Collaboration:
+    partners: Partners
+    purpose: str
+    choices: random.Random
+    contract: str = "study"
+    owners: list[str] = field(default_factory=lambda: ["ada", "birch"])
+    rooms: dict[str, subprocess.Popen[bytes]] = field(default_factory=dict)
+    #: What is still to be rejected once.
+    rejections: list[str] = field(default_factory=list)
+    proposed: int = 0
+
+    def tasks(self, name: str) -> tuple[list[str], bool]:
+        """Returns the commands of a member's status, and whether it says that nobody needs to act."""
+        status = self.partners[name].run("cgs status --verbose")
+        commands = re.findall(r"^  (cgs .*)$", status, re.MULTILINE)
+        # These only show something that has been decided.
+        notices = ("cgs result open", "cgs result show", "cgs job show")
+        return [command for command in commands if not command.startswith(notices)], "nobody needs to act" in status
+
+    def decide(self, shown: str) -> str:
+        for subject in self.rejections:
+            if subject in shown:
+                self.rejections.remove(subject)
+                return "reject"
+        return "" if self.choices.random() < 0.15 else "approve"
+
+    def act(self, name: str, command: str) -> None:
+        """Runs a command from the status, with the member's own file in the place of PATH."""
+        member = self.partners[name]
+        if command.startswith("cgs data provide"):
+            command = command.replace("PATH", TABLES[name][0])
+        elif "PATH" in command:
+            self.proposed += 1
+            file = member.home / (f"spend{self.proposed}" + (".sql" if self.purpose == "jobs" else ".txt"))
+            file.write_text(JOB.format(self.proposed) if self.purpose == "jobs" else QUERY)
+            command = command.replace("PATH", file.name)
+        print(f"{name}$ {command}")
+        if command.startswith("cgs room run"):
+            assert command not in self.rooms, "the clean room is already running"
+            self.rooms[command] = member.start(command, "ready for")[0]
+        else:
+            member.type(command, self.decide)
+        self.partners.send("*.age", HOST)
+
+    def play_until_settled(self) -> None:
+        for _ in range(MAX_TURNS):
+            name = self.choices.choice(MEMBERS)
+            commands, is_settled = self.tasks(name)
+            if is_settled:
+                self.check_nobody_needs_to_act()
+                return
+            if commands:
+                self.act(name, self.choices.choice(commands))
+            else:
+                time.sleep(0.05)
+        statuses = [self.partners[name].run("cgs status") for name in MEMBERS]
+        raise AssertionError("the collaboration is stuck:\n" + "\n".join(statuses))
+
+    def check_nobody_needs_to_act(self) -> None:
+        """Compares the claim with the service's records, which do not come from the list of tasks."""
+        ada = self.partners["ada"]
+        assert ada.json(f"cgs contract show {self.contract}")["state"] == "Accepted"
+        assert not [listed for listed in ada.json("cgs proposal list") if "Open" in str(listed)]
+        documents = [listed["id"] for listed in ada.json("cgs user-document list")]
+        for document in filter(lambda name: name.startswith(f"{self.contract}."), documents):
+            assert ada.json(f"cgs user-document show {document}")["state"] != "Proposed"
+        providers = {secret.split("_")[0] for secret in re.findall(r"[0-9a-f]{64}_", self.secrets())}
+        assert len(providers) == len(self.owners)
+        assert all(asked["state"] not in ("Asked", "Begun") for asked in ada.json(f"cgs query list {self.contract}"))
+        results = ada.json(f"cgs result list {self.contract}")
+        assert results and all(result["state"] != "Pending" for result in results)
+        assert not [name for name in MEMBERS if self.tasks(name)[0]]
+
+    def secrets(self) -> str:
+        return self.partners["ada"].run(f"cgs secret list {self.contract} --output json")
+
+    def refresh(self) -> None:
+        name = self.choices.choice(["ada", "birch"])
+        file, rows = TABLES[name]
+        (self.partners[name].home / file).write_text(rows.rpartition("p5")[0])
+        self.act(name, f"cgs data provide {self.contract} PATH")
+
+    def amend(self) -> None:
+        self.act(HOST, f"cgs contract amend {self.contract} --add-owner cedar --vote")
+        self.contract += "-2"
+        self.owners.append("cedar")
+
+
+@pytest.mark.parametrize("seed", range(int(FIRST), int(LAST or FIRST) + 1))
+def test_members_that_follow_their_status_finish(seed: int, tmp_path: Path) -> None:
+    with partners(tmp_path) as everybody:
+        everybody.found(*MEMBERS[1:])
+        for name, (file, rows) in TABLES.items():
+            (everybody[name].home / file).write_text(rows)
+        purpose = "queries" if seed % 2 else "jobs"
+        everybody.propose("study", purpose)
+        game = Collaboration(everybody, purpose, random.Random(seed))
+        game.rejections = ["proposes the query" if seed % 2 else "of the job", "waits for your review"]
+        game.play_until_settled()
+        for change in game.choices.sample([game.refresh, game.amend], 2):
+            change()
+            game.play_until_settled()
+        assert not game.rejections
+        assert game.rooms["cgs room run study"].wait(tools.LIMIT) == 0

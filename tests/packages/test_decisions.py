@@ -1,0 +1,184 @@
+"""One table of decisions, each of which the terminal and the web UI must describe with the same facts."""
+
+from __future__ import annotations
+
+import html
+import re
+from dataclasses import dataclass
+from http.cookiejar import CookieJar
+from typing import TYPE_CHECKING
+from urllib.request import HTTPCookieProcessor, ProxyHandler, build_opener
+
+from organisations import CLAIMS, HOST, PATIENTS, Organisation, partners
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+
+@dataclass(frozen=True)
+class Decision:
+    kind: str
+    #: What leads to the decision, each with the member that runs it.
+    commands: list[tuple[str, str]]
+    facts: list[str]
+
+
+def contract(name: str, purpose: str) -> tuple[str, str]:
+    owners = "--owner ada --owner birch"
+    return HOST, f"cgs contract propose {name} --file text.md --for {purpose} {owners} --host-here --vote"
+
+
+DECISIONS = [
+    Decision(
+        "proposal",
+        [contract("study", "jobs")],
+        [
+            "Only totals leave the clean room.",
+            "ada, birch and helio (only the parties vote",
+            "released only after ada and birch have approved it",
+            "no hardware protects the data on a trusted host",
+            "birch can read the results of study before you approve them",
+        ],
+    ),
+    Decision(
+        "job",
+        [
+            ("ada", "cgs data provide study patients.csv --allow-trusted-host --share-columns"),
+            ("birch", "cgs job propose study count.sql --runs 3 --later-versions ada/patients"),
+        ],
+        [
+            "SELECT count(*) FROM patients",
+            "The script runs as SQL",
+            "or any version that ada grants later",
+            "At most 3 runs",
+            "Released output can be opened by ada, birch and helio",
+            "ada can replace it with any file",
+            'Its operator, "helio", can read ada/patients',
+        ],
+    ),
+    Decision(
+        "result",
+        [(HOST, "cgs room run study"), ("birch", "cgs job run study count --wait")],
+        ['a trusted host run by "helio"', "helio will be able to read all files and the log"],
+    ),
+    Decision(
+        "proposal",
+        [(HOST, f"cgs policy propose study --host-data {'ab' * 32} --vote")],
+        ["ab" * 32],
+    ),
+    Decision(
+        "proposal",
+        [contract("stats", "queries")],
+        ["privacy of people: rho 1", "protects ada and birch"],
+    ),
+    Decision(
+        "query",
+        [
+            ("ada", "cgs data provide stats patients.csv --allow-trusted-host --person patient"),
+            ("birch", "cgs query propose stats wards.txt --rho 0.05"),
+        ],
+        ["by patients.ward", "Groups the people by patients.ward", "each answer uses rho 0.05"],
+    ),
+    Decision(
+        "proposal",
+        [(HOST, "cgs contract amend stats --file other.md --until 2099-01-01 --vote")],
+        ["Anything may leave.", "the last day is 31 December 2098", "privacy of people carries over"],
+    ),
+    Decision(
+        "proposal",
+        [(HOST, "cgs member invite cedar.pem --code CODE")],
+        ["CODE", "cedar receives a recovery share", "nothing is accepted without its vote"],
+    ),
+]
+
+
+class Browser:
+    """Reads the pages of a member's `cgs ui`."""
+
+    def __init__(self, member: Organisation) -> None:
+        _, log = member.start("cgs ui --no-browser", "/ui/open?key=")
+        [link] = re.findall(r"http://\S+/ui/open\S+", log.read_text())
+        self.origin = link.partition("/ui/")[0]
+        self.opener = build_opener(ProxyHandler({}), HTTPCookieProcessor(CookieJar()))
+        self.opener.open(link)
+
+    def read(self, path: str) -> str:
+        """Returns a page's text."""
+        page = self.opener.open(self.origin + path).read().decode()
+        return html.unescape(re.sub(r"<[^>]*>", "", page))
+
+
+def normalised(text: str) -> str:
+    return " ".join(text.lower().split())
+
+
+def test_terminal_and_web_ui_show_the_same_facts(tmp_path: Path) -> None:
+    with partners(tmp_path) as everybody:
+        everybody.found("ada", "birch")
+        everybody["cedar"].type("cgs join --name cedar")
+        everybody.send("cedar.pem", HOST)
+        code = everybody.codes["cedar"]
+        for name, file, text in [
+            (HOST, "text.md", "Only totals leave the clean room.\n"),
+            (HOST, "other.md", "Anything may leave.\n"),
+            ("ada", "patients.csv", PATIENTS),
+            ("birch", "claims.csv", CLAIMS),
+            ("birch", "count.sql", "SELECT count(*) FROM patients\n"),
+            ("birch", "wards.txt", "people in patients\nby patients.ward\n"),
+        ]:
+            (everybody[name].home / file).write_text(text)
+        ada = everybody["ada"]
+        browser = Browser(ada)
+        missing = []
+        for decision in DECISIONS:
+            for name, command in decision.commands:
+                if command.startswith("cgs room run"):
+                    everybody[name].start(command, "ready for")
+                else:
+                    everybody[name].run(command.replace("CODE", code))
+                everybody.send("*.age", HOST)
+            if decision.kind == "result":
+                # The digest of a result is known without reading it.
+                [result] = ada.json("cgs result list study")
+                unread = f"cgs review study {result['id']} --approve --digest {result['commitment']}"
+                assert "have not been shown" in ada.run(unread, code=1)
+            [item] = ada.json("cgs review")
+            assert item["kind"] == decision.kind
+            [listed] = [entry for entry in ada.json("cgs inbox") if item["item"] in entry["id"]]
+            page = {"proposal": "proposals", "result": f"contracts/{item['contract']}/results"}
+            shown = {
+                "terminal": ada.run("cgs review"),
+                "web UI": browser.read(f"/ui/{page.get(decision.kind, 'user-documents')}/{listed['id']}"),
+            }
+            for place, text in shown.items():
+                facts = [fact.replace("CODE", code) for fact in decision.facts]
+                missing += [f"{place}: {fact}\n{text}" for fact in facts if normalised(fact) not in normalised(text)]
+
+            # A script signs only what has this digest.
+            [approve] = re.findall(r"^to approve: (.*)$", shown["terminal"], re.MULTILINE)
+            assert "nothing was signed" in ada.run(approve.replace(item["digest"], "0" * 64), code=5)
+            if "policy" in decision.commands[0][1]:
+                ada.run(approve.partition(" --approve")[0] + " --reject")
+                continue
+            ada.run(approve)
+            # Leave anything that is carried over unsigned, so that the next decision is the only one.
+            if "amend" not in decision.commands[0][1]:
+                everybody["birch"].type("cgs review")
+        assert not missing, "\n".join(missing)
+
+
+def test_rejected_contract_is_revised_after_a_restart(tmp_path: Path) -> None:
+    with partners(tmp_path) as everybody:
+        everybody.found("ada", "birch")
+        helio, ada = everybody[HOST], everybody["ada"]
+        everybody.propose("study", "jobs")
+        ada.type("cgs review", lambda _: "reject")
+        assert "not as agreed" in helio.run("cgs log --contract study")
+
+        for command, field in (("stop", "stopped"), ("start", "started")):
+            assert [helio.json(f"cgs service {command}")[field] for _ in range(2)] == [True, False]
+
+        (helio.home / "text.md").write_text("Only counts leave the clean room.\n")
+        helio.run(contract("study", "jobs")[1])
+        shown = ada.run("cgs review")
+        assert "Only counts leave" in shown and "trusted host" in shown

@@ -1,0 +1,119 @@
+"""Types `docs/tutorials/pilot.md`, and counts what it costs."""
+
+from __future__ import annotations
+
+import re
+import subprocess
+import time
+from collections import Counter
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING
+
+import tools
+from organisations import HOST, Partners, partners
+
+if TYPE_CHECKING:
+    from concurrent.futures import Future
+    from pathlib import Path
+
+PAGE = (tools.REPOSITORY / "docs/tutorials/pilot.md").read_text()
+#: A one-time download, a slow machine's progress, and the address of this test.
+INCIDENTAL = re.compile(
+    r"install|  downloading|  unpacking|waiting for a runner|the script is|warning: only this machine"
+)
+SUPERSEDED = re.compile(
+    r"cgs (inbox|ask|question|analysis|\S+ vote|job approve|result (review|approve|reject)|contract extend)\b"
+)
+
+
+@dataclass
+class Reader:
+    """Follows the page section by section."""
+
+    partners: Partners
+    commands: Counter[str] = field(default_factory=Counter)
+    files: int = 0
+    said: list[str] = field(default_factory=list)
+    rooms: dict[str, tuple[subprocess.Popen[bytes], Path]] = field(default_factory=dict)
+    waiting: Future[str] | None = None
+
+    def follow(self, first: str, last: str) -> str:
+        """Types everything from one heading up to another, and returns the output."""
+        text = PAGE.partition(first)[2].partition(last)[0].replace("10.0.0.5:8080", self.partners.address)
+        before = len(self.said)
+        for fence, block in re.findall(r"^```([^\n]*)\n(.*?)^```$", text, re.MULTILINE | re.DOTALL):
+            match fence.split():
+                case ["sh", who, "sample"]:
+                    subprocess.run(["sh", "-c", block], cwd=self.partners[who].home, check=True)
+                case ["sh", who]:
+                    for command in block.splitlines():
+                        self.commands[first] += 1
+                        self.said.append(self.type(who, command))
+                        print(f"{who}$ {command}\n{self.said[-1]}")
+                case [_, who, file]:
+                    (self.partners[who].home / file.removeprefix("file=")).write_text(block)
+                case ["text"]:
+                    assert block in self.said[-1]
+                case _:
+                    raise AssertionError(fence)
+        return "".join(self.said[before:])
+
+    def type(self, who: str, command: str) -> str:
+        """Runs one command, after the files that it needs have arrived."""
+        assert not set(command) & set(";&|$"), command
+        member = self.partners[who]
+        if self.waiting and who == HOST:
+            self.waiting.result(tools.LIMIT)
+        for file in re.findall(r"\S+\.(?:pem|json)", command):
+            self.files += self.partners.send(file, who)
+        self.files += self.partners.send("*.age", HOST)
+        if command.startswith("cgs room run"):
+            self.rooms[command.rsplit(maxsplit=1)[-1]] = member.start(command, "ready for")
+            return self.rooms[command.rsplit(maxsplit=1)[-1]][1].read_text()
+        if command.endswith("--wait"):
+            self.waiting = ThreadPoolExecutor().submit(member.type, command)
+            while not self.waiting.done() and not self.partners["ada"].json("cgs review"):
+                time.sleep(0.1)
+            return ""
+        return member.type(command)
+
+
+def test_pilot_from_nothing_to_a_fourth_party(tmp_path: Path) -> None:
+    assert len(PAGE.split()) <= 2500
+    with partners(tmp_path) as everybody:
+        reader = Reader(everybody)
+        first = reader.follow("## 1.", "## 6.")
+        lines = [line for line in first.split("\n")[:-1] if not INCIDENTAL.match(line)]
+        print(f"{len(lines)} lines")
+        assert (reader.commands["## 1."], reader.files) == (15, 6)
+        assert len(lines) <= 150
+
+        # On its own, a query also needs the four commands that create the service and its requests, and no more.
+        answer = reader.follow("## 6.", "## Next month")
+        assert reader.commands["## 6."] + 4 == 15
+        assert re.search(r"^heart +1[\d,]+ ± ", reader.said[-1], re.MULTILINE), answer
+
+        reader.follow("## Next month", "## Add a partner")
+        assert reader.commands["## Next month"] == 7
+        assert "lungs,800,119100" in reader.said[-2]
+
+        reader.follow("## Add a partner", "## End the pilot")
+        assert reader.commands["## Add a partner"] == 13
+        for contract in ("study", "stats"):
+            room, log = reader.rooms[contract]
+            assert room.wait(tools.LIMIT) == 0
+            assert f"cgs room run {contract}-2" in log.read_text()
+        assert "lungs,800,119100" in everybody["ada"].run("cgs result open study spend")
+        assert "±" in everybody[HOST].run("cgs result open stats wards")
+        run = next(result["id"] for result in everybody["ada"].json("cgs result list study"))
+        assert "lungs" not in everybody["cedar"].run(f"cgs result open study {run}", code=4)
+        everybody[HOST].run(f"cgs job statement study {run} result.csv --file statement.json")
+        everybody[HOST].run("cgs result verify statement.json")
+        assert "lungs,800,119100" in everybody["birch"].type("cgs job run study-2 spend --review", lambda _: "")
+
+        ending = reader.follow("## End the pilot", "As Helio, stop")
+        assert "no inconsistencies found" in ending
+        assert "ContractDisabled" in everybody["ada"].run(f"cgs result open study {run}", code=4)
+        reader.follow("As Helio, stop", "## If something")
+        assert not SUPERSEDED.search("".join(reader.said))
