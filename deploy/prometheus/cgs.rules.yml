@@ -250,7 +250,7 @@ groups:
         annotations:
           summary: No complete ledger backup has been reported in the last 3 hours
           description: >-
-            Run `cgs ledger backup` with `--metrics-file`, and check its output. If it succeeds, check that Prometheus
+            Run `cgs service backup` with `--metrics-file`, and check its output. If it succeeds, check that Prometheus
             collects the file.
             See docs/reference/metrics.md#backup-and-drill-metrics
 
