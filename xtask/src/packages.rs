@@ -17,7 +17,7 @@ const RERUN_COMMAND: &str = "cargo xtask lint";
 const REFERENCE_SCRIPT: &str = "packages/reference.py";
 
 /// The Python sources of the packages, their examples, tests and benchmarks.
-pub(crate) const PYTHON_SOURCES: [&str; 10] = [
+pub(crate) const PYTHON_SOURCES: [&str; 11] = [
     "packages",
     "examples",
     "tests/packages",
@@ -25,6 +25,7 @@ pub(crate) const PYTHON_SOURCES: [&str; 10] = [
     "bench/answers.py",
     "bench/imports.py",
     "bench/jobs.py",
+    "bench/results.py",
     "bench/spark.py",
     "bench/spark_queries.py",
     "bench/spark_usage.py",
@@ -65,6 +66,7 @@ const MYPY_TARGETS: [(&str, &[&str], &str); 13] = [
             "answers.py",
             "imports.py",
             "jobs.py",
+            "results.py",
             "spark.py",
             "spark_queries.py",
         ],

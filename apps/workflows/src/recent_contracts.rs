@@ -17,7 +17,8 @@ pub(crate) async fn recent_contracts(service: &Service, limit: usize) -> client:
     Ok(ids.filter(|id| seen.insert(id.clone())).take(limit).collect())
 }
 
-async fn first_page(service: &Service, kind: &str) -> client::Result<Vec<Change>> {
+/// Returns the newest changes of one kind.
+pub(crate) async fn first_page(service: &Service, kind: &str) -> client::Result<Vec<Change>> {
     match service.connection().get(&format!("/app/changes?kind={kind}")).await {
         // The service is not open yet, or is too old to list changes.
         Err(client::ClientError::Refused { status: 404, .. }) => Ok(Vec::new()),

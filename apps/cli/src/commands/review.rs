@@ -195,6 +195,7 @@ impl<'a> Review<'a> {
         let items = self.args.select(decisions.clone());
         if let (Some(contract), Some(file_name), []) = (&self.args.contract, &self.args.item, items.as_slice())
             && let Ok(result) = lookup::find(contract, file_name, session).await
+            && result.name.as_ref() == Some(file_name)
         {
             let named = (Some(contract.clone()), Subject::Result(result.id));
             decisions.retain(|item| *item == named);

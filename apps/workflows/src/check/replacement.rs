@@ -133,6 +133,24 @@ fn warnings(
         };
         lost.push((urgency, format!("{loss}. {advice} before the parties sign")));
     }
+    let is_answer = |result: &&CleanRoomResult| questions.iter().any(|question| question.id == result.id);
+    for result in results
+        .iter()
+        .filter(|result| !result.has_content && !is_answer(result))
+    {
+        let (urgency, advice) = match result.state {
+            ResultState::Pending => (1, "Review and save it"),
+            ResultState::Approved if !keeps_approved => (2, "Save it"),
+            _ => continue,
+        };
+        lost.push((
+            urgency,
+            format!(
+                "the result {} will be lost when {contract} is replaced. {advice} before the parties sign",
+                result.id
+            ),
+        ));
+    }
     lost.sort_by_key(|(urgency, _)| *urgency);
     let mut findings: Vec<ProposalFinding> = lost
         .iter()
@@ -179,6 +197,9 @@ mod tests {
         for (finding, id) in found.iter().zip(["Begun", "Pending", "Approved"]) {
             assert!(finding.text.contains(&format!("query {id} ")), "{finding}");
         }
+
+        let [file] = warnings("study", &[], &results, true).try_into().unwrap();
+        assert!(file.text.starts_with("the result Pending will be lost"));
 
         let mut run = question("r", "Begun");
         run.analysis = "study.train.job-1".into();

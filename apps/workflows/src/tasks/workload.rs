@@ -1,17 +1,20 @@
 //! Fetches what is proposed, approved and requested under an accepted contract with reviewed results.
 
 use client::{CleanRoomResult, ContractState, Question, QuestionState, Service, UserDocument};
-use futures_util::future::try_join_all;
+use futures_util::future::{join_all, try_join_all};
 use protocol::{jobs::GrantedInput, terms::Moment};
 
 use crate::{
     check::unless_refused,
     jobs::{Catalogue, JobSummary, Run, is_run},
+    recent_contracts::first_page,
     tables::contract_documents,
 };
 
 /// Seconds within which an idle clean room starts a query or a run, with a margin for a slow one.
 const START_SECONDS: i64 = 30;
+/// Number of documents that are examined although their IDs name no contract, or another one.
+const MAX_UNPREFIXED: usize = 20;
 
 #[derive(Debug, Default)]
 pub(super) struct Workload {
@@ -89,14 +92,32 @@ pub(super) fn is_unattended(open: &[Question]) -> bool {
 type Approvals = Vec<(String, Vec<String>)>;
 
 async fn read_documents(service: &Service, contract: &str) -> client::Result<(Vec<UserDocument>, Approvals)> {
-    let documents = contract_documents(service, contract).await?;
+    let (documents, others) = tokio::try_join!(
+        contract_documents(service, contract),
+        unprefixed_documents(service, contract)
+    )?;
     let proposed = documents
         .iter()
+        .chain(&others)
         .filter(|document| document.state == ContractState::Proposed);
     let reads = proposed.map(|document| missing_approvers(service, document));
     let mut approvals = try_join_all(reads.collect::<Vec<_>>()).await?;
     approvals.retain(|(_, missing)| !missing.is_empty());
     Ok((documents, approvals))
+}
+
+/// Returns the contract's documents among the recently drafted ones whose IDs do not start with the contract's.
+async fn unprefixed_documents(service: &Service, contract: &str) -> client::Result<Vec<UserDocument>> {
+    let drafted = unless_refused(first_page(service, "userDocuments").await)?.unwrap_or_default();
+    let prefix = format!("{contract}.");
+    let ids = drafted
+        .iter()
+        .map(|change| &change.id)
+        .filter(|id| !id.starts_with(&prefix) && !id.contains(".job-"));
+    let reads = ids.take(MAX_UNPREFIXED).map(|id| service.user_document(id));
+    // A draft can have been deleted, and any member can store an ID that cannot be requested.
+    let found = join_all(reads.collect::<Vec<_>>()).await.into_iter().flatten();
+    Ok(found.filter(|document| document.contract_id == contract).collect())
 }
 
 async fn missing_approvers(service: &Service, document: &UserDocument) -> client::Result<(String, Vec<String>)> {

@@ -189,7 +189,10 @@ fn contract_is_amended_without_lost_updates_and_accepted() {
     );
     let id = &proposed["proposal"]["proposalId"].as_str().unwrap()[..8];
     let shown = founder.run_line("--profile me contract show trial").expect_exit(0);
-    assert!(shown.contains(&format!("next: cgs --profile me review {id}")), "{shown}");
+    assert!(
+        shown.contains(&format!("next: cgs --profile me review {id}")),
+        "{shown}"
+    );
     assert!(
         ada.run_line(&format!("proposal show {id}"))
             .expect_exit(0)
