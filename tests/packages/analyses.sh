@@ -14,7 +14,7 @@ expect() {
 }
 
 costs=(sample costs.sql --parameter youngest=18..70)
-expect 1 "analysis propose ${costs[*]} --bound claimed=LEAST..MOST" analysis propose "${costs[@]}"
+expect 1 "query propose ${costs[*]} --bound claimed=LEAST..MOST" analysis propose "${costs[@]}"
 expect 2 'only for claimed' analysis check "${costs[@]}" --bound claimd=0..9
 expect 2 'more than once' analysis check "${costs[@]}" --unit claimed=EUR --unit claimed=USD
 expect 2 'does not use' analysis check "${costs[@]}" --parameter young=1..2

@@ -293,7 +293,7 @@ def test_only_the_code_that_every_owner_signed_runs_as_often_as_approved(parties
     assert "next: birch must" in ada("job approve trial count")
     assert "approval from birch" in ada("job run trial count --set factor=2", CONFLICT)
 
-    assert "job approve trial count --version 1" in birch("inbox")
+    assert "review trial count.job-1" in birch("inbox")
     assert birch("complete -- job approve trial cou") == "count\n"
     assert "you have not read" in birch("job approve trial count", FAILED)
     assert '3 | print("counted")' in birch("job show trial count")

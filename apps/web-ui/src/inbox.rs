@@ -13,7 +13,10 @@ use jiff::civil::Date;
 use protocol::terms::key::REPLACES;
 use serde::Deserialize;
 use serde_json::Value;
-use workflows::tasks::{Agenda, ListedTask};
+use workflows::{
+    decisions::Subject,
+    tasks::{Agenda, ListedTask},
+};
 
 use crate::{
     checklist::AgendaCache,
@@ -149,7 +152,10 @@ async fn poll_lists(
 impl InboxLists {
     /// Adds the reminders. The next step in a contract heads an inbox that has nothing else to ask for.
     fn with_reminders(mut self, agenda: &Agenda, inbox: &client::Inbox) -> Self {
-        let reminders: Vec<&ListedTask> = agenda.reminders(inbox).collect();
+        // The inbox has its own rows for these decisions, and a portal leaves out those that wait for a colleague.
+        let is_reminder =
+            |listed: &&ListedTask| matches!(listed.task.action.subject(), None | Some(Subject::CarryOver(..)));
+        let reminders: Vec<&ListedTask> = agenda.reminders(inbox).filter(is_reminder).collect();
         let lists_invited = matches!(self.headline, Some(Headline::Invited(..)));
         let unlisted = reminders
             .iter()

@@ -147,10 +147,12 @@ const COMMAND_TESTS: &[(&str, &[&str])] = &[
     ("policy", &["command_line::trusted_host::"]),
     ("profile", &["command_line::orientation::"]),
     ("proposal", &["command_line::reading::"]),
+    ("query", &["packages::pilot"]),
     ("question", &["packages::sdk"]),
     ("receipt", &["command_line::flow::"]),
     ("reference", &["command_line::offline::"]),
     ("result", &["results::"]),
+    ("review", &["packages::pilot", "packages::collaborations"]),
     ("secret", &["command_line::application::"]),
     (
         "service",

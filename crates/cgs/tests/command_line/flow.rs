@@ -225,7 +225,7 @@ fn contract_is_amended_without_lost_updates_and_accepted() {
     let two = &two["proposal"]["proposalId"].as_str().unwrap()[..8];
     let refused = ada.run_line("contract vote second --accept").expect_exit(1);
     assert!(
-        refused.contains("also contains other actions") && refused.contains("cgs proposal show"),
+        refused.contains("also contains other actions") && refused.contains("cgs review"),
         "{refused}"
     );
     assert!(
