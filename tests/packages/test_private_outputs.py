@@ -170,7 +170,7 @@ def test_recipient_with_the_stored_archive_needs_the_approvals_and_its_previous_
 
     for words in ("status study", f"result show study {runs[0]}"):
         assert f"review study {runs[0]}" in study.ada(words)
-    assert f"review study {runs[0]} --file {runs[0]}." in study.ada(f"review study {runs[0]}")
+    assert f"review study {runs[0]} --file {runs[0]}." in study.call("ada", f"review study {runs[0]}").stderr
     study.assert_hidden("cedar", f"result review {rejected} --approve", "first")
     birch(f"result approve study {runs[0]} --unread")
     assert "ResultNotApproved" in birch(f"result review {rejected} --to nothing", REFUSED)

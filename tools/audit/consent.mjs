@@ -76,7 +76,8 @@ function faultOfOpening(contract, step, state) {
   if (latest === contract) {
     return faultOf(contract, step, state);
   }
-  return faultOf(contract, step, state, { isRetained: true }) ?? faultOf(latest, { time: step.time }, state);
+  const wholeContract = { analysis: undefined, item: undefined, kind: undefined, time: step.time };
+  return faultOf(contract, step, state, { isRetained: true }) ?? faultOf(latest, wholeContract, state);
 }
 
 function faultOf(contract, { analysis, item, kind, time }, state, { isRetained = false } = {}) {
