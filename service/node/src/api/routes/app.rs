@@ -86,7 +86,7 @@ pub(super) fn ledger<T: ResponseSchema>(path: &'static str, handler: TypedLedger
     ledger_route(path, handler, RouteHandler::Ledger)
 }
 
-/// Like [`ledger`], but the route waits for the ledger's index instead of responding with 202.
+/// Like `ledger`, but the route waits for the ledger's index instead of responding with 202.
 pub(super) fn archived<T: ResponseSchema>(path: &'static str, handler: TypedLedgerHandler<T>) -> ApiRoute {
     ledger_route(path, handler, RouteHandler::Archived)
 }
