@@ -220,3 +220,16 @@ def test_show_can_still_name_a_subset_and_is_not_in_people_2() -> None:
     assert "show" in prepared("show is claims\ncount show up to 2")[0].query.sources
     with pytest.raises(RefusedError, match="change the language to people_3"):
         Approved.of(analysis("people in patients\nshow groups first 1"), {}, TABLES)
+
+
+@pytest.mark.parametrize("dividend", ['"People"', 'square root of ("People" times "People")'])
+@pytest.mark.parametrize("deviations", [2.5, 4, 6])
+def test_small_divisor_is_covered_in_the_answers_that_show_it(dividend: str, deviations: float) -> None:
+    plan, mechanism = prepared("")
+    old = next(index for index, one in enumerate(plan.measures) if one.label == "Old")
+    divisor = round(deviations * mechanism.noise.measures[old].scale)
+    plan, mechanism = prepared(f'show ({dividend}) divided by ("Old" minus {900 - divisor}) as "X"')
+    exact, random = exact_result(plan, (1, 1, 1, 1)), Random(3)
+    columns = [noisy(mechanism, exact, random)["measures"][-1] for _ in range(ANSWERS)]
+    shown = [ends for one in columns for ends in zip(one["low"], one["high"], strict=True) if None not in ends]
+    assert sum(low <= 3000 / divisor <= high for low, high in shown) >= 0.94 * len(shown) > 0

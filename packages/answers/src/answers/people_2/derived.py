@@ -197,9 +197,11 @@ class Calculator:
         above, below = self._linear(formula.left, group), self._linear(formula.right, group)
         if above is None or below is None:
             return None
-        variances = self._variance(above, widening), self._variance(below, widening)
-        if below.value**2 <= Z_95**2 * variances[1] or abs(above.value) > LARGEST * abs(below.value):
+        stretch = stretch_of(below.value, Z_95 * math.sqrt(self._variance(below, widening)))
+        if stretch is None or abs(above.value) > LARGEST * abs(below.value):
             return None
+        widening *= stretch**2
+        variances = self._variance(above, widening), self._variance(below, widening)
         sign = math.copysign(1, below.value)
         covariance = self._covariance(above, below) * widening
         found = intervals.ratio(sign * above.value, sign * below.value, variances, (-math.inf, math.inf), covariance)
@@ -257,9 +259,30 @@ def linear_result(operator: Operator, left: Linear | None, right: Linear | None)
     )
 
 
+def stretch_of(divisor: float, margin: float) -> float | None:
+    """Returns the factor by which a divisor's margin must grow, or None if the divisor is too close to 0.
+
+    A small divisor passes this test mostly when its noise is high, which the ordinary margin does not allow for.
+    """
+    if abs(divisor) <= 2 * margin:
+        return None
+    return 1.9 if abs(divisor) < 3 * margin else 1
+
+
+def as_divisor(number: Interval) -> Interval | None:
+    """Stretches the side of an interval that faces 0, as `stretch_of` requires."""
+    near, far = (number.low, number.high) if number.value > 0 else (number.high, number.low)
+    stretch = stretch_of(number.value, abs(number.value - near))
+    if stretch is None:
+        return None
+    return Interval(number.value, *sorted((number.value + stretch * (near - number.value), far)))
+
+
 def combined(operator: Operator, left: Interval | None, right: Interval | None) -> Interval | None:
     """Returns the interval that contains the result for all operands in their intervals."""
-    if left is None or right is None or (operator == "divided by" and right.low <= 0 <= right.high):
+    if right is not None and operator == "divided by":
+        right = as_divisor(right)
+    if left is None or right is None:
         return None
     function = FUNCTIONS[operator]
     ends = [function(one, other) for one in (left.low, left.high) for other in (right.low, right.high)]
