@@ -5,6 +5,8 @@ from __future__ import annotations
 from dataclasses import replace
 
 import pytest
+from answers.people_2.formulas import Figure
+from answers.people_2.losses import Losses
 from sample_tables import TABLES
 
 from cgs_sql.bounds import Bounds
@@ -90,3 +92,12 @@ def test_exact_identifiers_are_not_normalised(condition: str) -> None:
     tables = {"ads": replace(TABLES["ads"], person_kind="id", matching=(("case", "keep"),))}
     with pytest.raises(RefusedError, match="type person"):
         Translation(f"SELECT COUNT(*) FROM ads WHERE {condition}", tables, {})
+
+
+@pytest.mark.parametrize(
+    "condition",
+    ["insured", "NOT insured", "insured = true", "insured IS TRUE", "insured = 1", "tier = 1", "tier NOT IN (1, 2)"],
+)
+def test_other_spelling_of_a_boolean_or_code_is_a_listed_loss(condition: str) -> None:
+    plan = Translation(f"SELECT COUNT(*) FROM patients WHERE {condition}", TABLES, {}).uncut
+    assert "UnlistedText" in {loss.code for loss in Losses(plan).of(Figure("measure", 0))}

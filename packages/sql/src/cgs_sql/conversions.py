@@ -131,7 +131,8 @@ def compared(
 
             if is_equality:
                 check_spelling(left, nodes[1].sql(), accepts)
-            return matching(left, accepts, is_negated=operator == "<>", is_equality=is_equality)
+            # Even equality is unknown for unlisted text, which can be another spelling of the number.
+            return matching(left, accepts, is_negated=operator == "<>")
     left = converted(nodes[0], left, kind_of(right), reference)
     if {kind_of(left), kind_of(right)} == {"number", "boolean"}:
         left, right = as_number(left), as_number(right)

@@ -316,10 +316,12 @@ class Expressions:
                 return found if truth else negated(found)
         if node.key in OPERATORS:
             return self._compare(OPERATORS[node.key], node.this, node.expression, truth)
-        value = converted(node, self.value(node), "boolean", self.subqueries.context.reference)
+        written = self.value(node)
+        value = converted(node, written, "boolean", self.subqueries.context.reference)
         if kind_of(value) == "number":
             return compare("<>" if truth else "=", value, ZERO)
-        return compare("=", expect(value, "boolean"), YES if truth else NO)
+        condition = compare("=", expect(value, "boolean"), YES if truth else NO)
+        return any_of(condition, self._unknown(node, str(truth), written)) if columns_in(written) else condition
 
     def _compare(self, operator: str, left: exp.Expr, right: exp.Expr, truth: bool = True) -> Condition:
         values = self.value(left), self.value(right)
@@ -337,7 +339,9 @@ class Expressions:
         operator = operator if truth else OPPOSITE[operator]
         condition = compared(operator, (bare(left), bare(right)), values, reference)
         texts = [one for one in values if columns_in(one)]
-        if NULL not in values and (operator not in ("=", "<>") or len(texts) > 1 or any(map(is_renamed, texts))):
+        is_converted = any(not isinstance(one, Parameter) and kind_of(one) != "text" for one in values)
+        is_inexact = operator not in ("=", "<>") or is_converted or len(texts) > 1 or any(map(is_renamed, texts))
+        if NULL not in values and is_inexact:
             return any_of(condition, self._unknown(left, f"{operator} {right}", *texts)) if texts else condition
         return condition
 

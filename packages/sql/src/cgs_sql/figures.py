@@ -144,17 +144,21 @@ class Figures:
                     return self._column(node, measure)
             return self._calculation(node)
 
+    def is_rounded(self, node: exp.Expr) -> bool:
+        """Returns whether a node is a rounding that can change its figure."""
+        decimals = kept_decimals(node)
+        if decimals is None:
+            return False
+        measure = self._direct(node.this)
+        return not measure or measure.kind == "mean" or decimals < decimals_of(measure.value)
+
     def _check_wrapper(self, node: exp.Expr) -> None:
         """Refuses an `ignored_wrapper` where ignoring it would change a figure or the list of groups."""
         if isinstance(node, exp.Nullif) and not is_divisor(node):
             raise unsupported(node, "Use NULLIF only in a divisor, or select the groups with HAVING.")
-        decimals = kept_decimals(node)
-        if decimals is None or is_outermost(node):
+        if is_outermost(node) or not self.is_rounded(node):
             return
-        measure = self._direct(node.this)
-        if measure and measure.kind != "mean" and decimals >= decimals_of(measure.value):
-            return
-        if decimals <= 0 or node.find_ancestor(exp.EQ, exp.NEQ, exp.In):
+        if (kept_decimals(node) or 0) <= 0 or node.find_ancestor(exp.EQ, exp.NEQ, exp.In):
             text = "A figure that is used further cannot be rounded to a whole number, or before a test for equality."
             raise RefusedError(text, "Remove the rounding, and compare with BETWEEN.")
 

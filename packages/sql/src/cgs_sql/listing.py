@@ -19,7 +19,7 @@ from .model import Parameter, Value, choices_of
 from .phrases import numeral
 from .refusal import RefusedError, at
 from .relations import by_ordinal
-from .syntax import and_operands, bare, clause, quoted, unsupported
+from .syntax import and_operands, bare, clause, outer_parts, quoted, unsupported
 from .wrappers import kept_decimals
 
 if TYPE_CHECKING:
@@ -146,7 +146,12 @@ class ListingReader:
 
     def _keys(self, *, is_limited: bool) -> Iterator[SortKey]:
         """Yields the keys. Without a limit, an order that cannot be expressed changes only how the answer looks."""
-        for ordered, node in sort_expressions(self.select):
+        keys = list(sort_expressions(self.select))
+        for _, node in keys[:-1] if is_limited else []:
+            if is_figure(node, self.select) and any(map(self.figures.is_rounded, outer_parts(node))):
+                text = "Groups are ordered by unrounded figures, so the next key cannot break this rounding's ties."
+                raise RefusedError(text, "Order by the figure without its rounding, or remove the later keys.", node)
+        for ordered, node in keys:
             words = " descending" * bool(ordered.args.get("desc"))
             words += " missing first" * bool(ordered.args.get("nulls_first"))
             index = None if is_figure(node, self.select) else self.figures.group_index(node)

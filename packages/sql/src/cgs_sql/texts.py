@@ -158,7 +158,7 @@ def rename(value: Value, function: Callable[[str], str]) -> Value:
     return Renamed(value.value if isinstance(value, Renamed) else value, renamed, unlisted)
 
 
-def looked_up_by(value: Value, results: Mapping[str, Value], *, is_equality: bool = False) -> Value:
+def looked_up_by(value: Value, results: Mapping[str, Value]) -> Value:
     """Returns the constant for each listed text, and NULL for any other."""
     constants = list(dict.fromkeys(results.values()))
     if len(constants) > MOST_CONVERTED:
@@ -168,13 +168,13 @@ def looked_up_by(value: Value, results: Mapping[str, Value], *, is_equality: boo
     for constant in reversed(constants):
         texts = {text for text, result in results.items() if result == constant}
         found = choice(matching(value, texts.__contains__, is_equality=True), constant, found)
-    return found if is_equality else choice(is_listed(value), found)
+    return choice(is_listed(value), found)
 
 
 def as_boolean(value: Value) -> Value | None:
-    """Converts a text whose listed values are `true` and `false`, in any case."""
+    """Converts a text whose listed values are `true` and `false`, in any case. An unlisted `t` is neither."""
     truths = {text: {"true": YES, "false": NO}.get(text.lower(), NULL) for text in listed_choices(value)}
-    return looked_up_by(value, truths, is_equality=True) if truths and NULL not in truths.values() else None
+    return looked_up_by(value, truths) if truths and NULL not in truths.values() else None
 
 
 def numbers_in(value: Value) -> dict[str, Fraction]:

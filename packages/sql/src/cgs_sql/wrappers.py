@@ -40,10 +40,8 @@ def is_outermost(node: exp.Expr) -> bool:
     parent = node.parent
     while parent and (isinstance(parent, (exp.Paren, exp.Alias)) or ignored_wrapper(parent)):
         parent = parent.parent
-    if isinstance(parent, exp.Ordered) and parent.parent:
-        # Rounding creates ties, which a further key would break.
-        is_limited = any(node.root().args.get(name) for name in ("limit", "offset"))
-        return parent is parent.parent.expressions[-1] or not is_limited
+    if isinstance(parent, exp.Ordered):
+        return True
     return isinstance(parent, exp.Select) and (parent.parent is None or is_outermost(parent.parent))
 
 
