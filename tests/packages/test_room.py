@@ -205,6 +205,7 @@ def test_a_server_error_does_not_end_the_wait_for_questions(
     question = dict.fromkeys(("id", "contractId", "analysis", "digest", "by", "time"), "first")
     answers: list[tuple[int, object]] = [
         (500, {"error": {"code": "InternalError", "message": "A passing fault."}}),
+        (502, {"error": {"code": "ServiceNotProven", "message": "The service has a new key."}}),
         (200, {"value": [{**question, "parameters": {}, "state": "Asked"}]}),
     ]
 

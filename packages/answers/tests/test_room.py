@@ -420,3 +420,21 @@ def test_the_release_time_counts_from_the_charge(tmp_path: Path, monkeypatch: py
 
 def test_table_withheld_from_trusted_host_counts_as_missing_consent() -> None:
     assert failure_code(Refused("TrustedHostNotAllowed", "The owner has not allowed it.")) == "ConsentMissing"
+
+
+def test_a_query_outlasts_a_recovery(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    def refuse(*_: object) -> None:
+        raise Refused("ServiceNotProven", "The service has a new key", 502)
+
+    def unconfirmed(*_: object, **__: object) -> Consent:
+        return Consent(False, "Ada is away", "RecoveryNotConfirmed")
+
+    with contract() as fake:
+        id = fake.ask("wards")
+        for name, replacement in [("open", refuse), ("consent", unconfirmed)]:
+            with monkeypatch.context() as patched:
+                patched.setattr(CleanRoom, name, replacement)
+                run(tmp_path)
+            assert (fake.answers, fake.failures) == ({}, {})
+        run(tmp_path)
+        assert "groups" in fake.answers[id]

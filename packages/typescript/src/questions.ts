@@ -7,7 +7,22 @@ import { type Endpoint, list, member, path, text } from "./http.js";
 const POLL_MS = 2_000;
 const FIRST_PAUSE_MS = 10_000;
 const LONGEST_PAUSE_MS = 640_000;
-const PASSING_CODES = ["PartyMissing", "AnswerInvalid", "ServiceAnswerInvalid", "NonceUnknown"];
+const PASSING_CODES = [
+  "PartyMissing",
+  "AnswerInvalid",
+  "ServiceAnswerInvalid",
+  "NonceUnknown",
+  // A restart, handover or recovery, as in `packages/python/src/cgs/errors.py`.
+  "FrontendNotOpen",
+  "NodeRetired",
+  "RecoveryNotConfirmed",
+  "ServiceHandedOver",
+  "ServiceNotProven",
+  "ServiceNotReady",
+  "ServiceRecovering",
+  "ServiceResuming",
+  "ServiceRolledBack",
+];
 const ALREADY_BEGUN = "QuestionBegun";
 
 /**

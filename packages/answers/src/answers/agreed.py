@@ -10,7 +10,8 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any
 
-from cgs import CleanRoom, Consent, NotFound, Refused
+from cgs import CleanRoom, NotFound, Refused
+from cgs.waiting import document_consent
 
 from .approved import Approved, BudgetError
 from .language import RefusedError
@@ -202,7 +203,7 @@ def accepted(room: CleanRoom, id: str, code: str) -> dict[str, Any]:
 
 def require_consent(room: CleanRoom, id: str) -> None:
     """Raises `RefusalError` if an approver has withdrawn consent to a document."""
-    consent: Consent = room.consent(document=id)
+    consent = document_consent(room, id)
     if not consent:
         raise RefusalError("ConsentMissing", f"{id}: {consent.reason}")
 

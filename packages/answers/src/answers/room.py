@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any
 
 from cgs import CgsError, CleanRoom, ConsentMissing, DataIncomplete, NotFound, Question, Refused, Unavailable
 from cgs.errors import is_outage
+from cgs.waiting import announce
 
 from . import __version__
 from .agreed import AcceptedTables, Described, RefusalError, agreed
@@ -39,9 +40,6 @@ COUNTED_PER_SECOND = 64 << 20
 WORK_PER_SECOND = 5
 """Units of work for which the release time allows a second, because a long statement is slow even on tiny files."""
 MOST_FIXED_SECONDS = 60
-FIRST_PAUSE = 5
-"""Seconds until the room announces itself again if it could not. Each pause is twice as long as the one before."""
-LONGEST_PAUSE = 300
 MOST_ATTEMPTS = 5
 """How often a question is computed if the room is stopped meanwhile, or its data are interrupted."""
 WAITING_EVENT = "answers-waiting"
@@ -92,18 +90,8 @@ class Room:
     def _announce(self) -> None:
         """Tells the parties that the room is there, and never how many rows it has."""
         ready = {"ready": "answers", "version": __version__, "languages": list(LANGUAGES), "features": ["show"]}
-        pause = FIRST_PAUSE
-        while True:
-            try:
-                self._room.event(ready, id="answers")
-            except CgsError as why:
-                # A room can start before the parties have accepted the contract.
-                log.warning("not ready yet, retrying in %d s: %s", pause, why)
-                time.sleep(pause)
-                pause = min(2 * pause, LONGEST_PAUSE)
-            else:
-                log.info("ready for queries")
-                return
+        announce(self._room, ready, "answers")
+        log.info("ready for queries")
 
     def _settle(self, question: Question) -> None:
         """Answers a question, or says why it cannot be begun.

@@ -10,6 +10,7 @@ import json
 from typing import TYPE_CHECKING, Any
 
 from cgs import NotFound
+from cgs.waiting import document_consent
 
 from .job import InvalidJobError, Job
 
@@ -48,7 +49,7 @@ def approved_job(room: CleanRoom, question: Question) -> Job:
     for one in job.inputs:
         if one.owner not in signers:
             raise RefusalError(CONSENT_MISSING, f"the owner of {one.identifier} has not signed {question.analysis}")
-    consent = room.consent(document=question.analysis)
+    consent = document_consent(room, question.analysis)
     if not consent:
         raise RefusalError(CONSENT_MISSING, f"{question.analysis}: {consent.reason}")
     return job

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Self
 
 from cgs import CgsError, Refused
 from cgs.errors import is_outage
+from cgs.waiting import WaitLog
 
 from .model import RunStoppedError
 
@@ -46,6 +47,7 @@ class ConsentWatch:
             raise RunStoppedError(f"the service has not confirmed consent for {MAX_OUTAGE_SECONDS:.0f} s")
 
     def _keep(self, confirm: Callable[[], object]) -> None:
+        waiting = WaitLog("cannot confirm consent to the current run")
         while not self._ended.wait(RENEWAL_SECONDS):
             try:
                 confirm()
@@ -53,7 +55,9 @@ class ConsentWatch:
                 if isinstance(why, Refused) and not is_outage(why):
                     self._refusal = why
                     return
+                waiting.failed(why)
             else:
+                waiting.succeeded()
                 self._confirmed = time.monotonic()
 
 

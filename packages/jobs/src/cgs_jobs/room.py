@@ -21,6 +21,7 @@ from typing import TYPE_CHECKING, Any, BinaryIO, TypeVar
 from cgs import CgsError, CleanRoom, Question, Refused
 from cgs.errors import is_outage
 from cgs.questions import GROUP_FORMING
+from cgs.waiting import WaitLog, announce
 
 from . import __version__
 from .answer import build_answer
@@ -54,8 +55,7 @@ T = TypeVar("T")
 
 POLL_SECONDS = 0.25
 FIRST_PAUSE = 5
-"""Seconds until a failed announcement or delivery is repeated."""
-LONGEST_PAUSE = 300
+"""Seconds until a failed delivery is repeated."""
 MAX_ATTEMPTS = 5
 """How often a started run is attempted before its result is a runner error."""
 FILE_WAIT_SECONDS = 300
@@ -177,18 +177,8 @@ class JobRoom:
                 del about["modules"]
             digests = {self._libraries.digest, *(lock.digest for lock in self._others.locks)}
             about["otherEnvironments"] = sorted(digests - {default.digest})
-        pause = FIRST_PAUSE
-        while True:
-            try:
-                self._room.event(about, id="jobs")
-            except CgsError as why:
-                # A clean room can start before the parties have accepted the contract.
-                log.warning("not ready yet, retrying in %d s: %s", pause, why)
-                time.sleep(pause)
-                pause = min(2 * pause, LONGEST_PAUSE)
-            else:
-                log.info("ready for jobs")
-                return
+        announce(self._room, about, "jobs")
+        log.info("ready for jobs")
 
     def _claim(self, question: Question) -> Lease | None:
         """Returns the lease of a run, unless the run is taken or cannot start."""
@@ -421,12 +411,16 @@ def with_consent(lease: Lease, store: Callable[[], T]) -> Callable[[], T]:
 def despite_outage(deliver: Callable[[], T]) -> T:
     """Repeats a request while a service is unavailable, because the alternative is to execute the script again."""
     deadline = math.inf
+    waiting = WaitLog("cannot deliver an output yet")
     while True:
         try:
-            return deliver()
+            delivered = deliver()
         except CgsError as why:
             deadline = min(deadline, time.monotonic() + MAX_OUTAGE_SECONDS)
             if not is_outage(why) or time.monotonic() >= deadline:
                 raise
-            log.warning("cannot deliver an output yet: %s", why)
+            waiting.failed(why)
             time.sleep(FIRST_PAUSE)
+        else:
+            waiting.succeeded()
+            return delivered

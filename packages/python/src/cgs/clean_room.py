@@ -7,7 +7,7 @@ import copy
 import os
 import secrets
 import tarfile
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, BinaryIO, TypeVar, Union
 
@@ -54,6 +54,8 @@ class Consent:
 
     is_given: bool
     reason: str | None = None
+    code: str | None = field(default=None, compare=False, repr=False)
+    """In Python, the reason's error code, such as `ContractDisabled`."""
 
     def __bool__(self) -> bool:
         """Returns whether it is given."""
@@ -240,7 +242,8 @@ class CleanRoom:
         answer = self._sidecar.ask("POST", target)
         reason = answer.value.get("reason") if isinstance(answer.value, dict) else None
         message = reason.get("message") if isinstance(reason, dict) else reason
-        return Consent(answer.text("status") == "enabled", message)
+        code = reason.get("code") if isinstance(reason, dict) else None
+        return Consent(answer.text("status") == "enabled", message, code)
 
     def event(self, data: Any, *, id: str | None = None, scope: str | None = None) -> str | None:
         """Records an audit event and returns its transaction ID.

@@ -96,12 +96,30 @@ class DataIncomplete(CgsError):
 
 WITHDRAWN = frozenset({"ContractDisabled", "TableKeyDeleted", "UserDocumentRuntimeOptionDisabled"})
 TRANSPORT_FAULTS = frozenset({"AnswerInvalid", "ServiceAnswerInvalid", "NonceUnknown"})
+# The same codes are in `packages/typescript/src/questions.ts`.
+SERVICE_CHANGES = frozenset(
+    {
+        "FrontendNotOpen",
+        "NodeRetired",
+        "RecoveryNotConfirmed",
+        "ServiceHandedOver",
+        "ServiceNotProven",
+        "ServiceNotReady",
+        "ServiceRecovering",
+        "ServiceResuming",
+        "ServiceRolledBack",
+    }
+)
+"""The codes of a restart, handover or recovery. Waiting is safe, because the sidecar decides which service to trust."""
 
 
 def is_outage(why: CgsError) -> bool:
     """Returns whether a request failed for a reason that says nothing about consent or the data, and that can pass."""
     return (
-        isinstance(why, Unavailable) or why.status == HTTPStatus.INTERNAL_SERVER_ERROR or why.code in TRANSPORT_FAULTS
+        isinstance(why, Unavailable)
+        or why.status == HTTPStatus.INTERNAL_SERVER_ERROR
+        or why.code in TRANSPORT_FAULTS
+        or why.code in SERVICE_CHANGES
     )
 
 

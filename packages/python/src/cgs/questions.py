@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import logging
 import os
 import signal
 import threading
@@ -12,15 +11,14 @@ from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any
 
 from .budgets import Analysis, analysis_of
-from .errors import ConsentMissing, Refused, Unavailable, is_outage
+from .errors import SERVICE_CHANGES, ConsentMissing, Refused, Unavailable, is_outage
 from .groups import GroupStatus, group_status_of
 from .transport import Endpoint, get, path
+from .waiting import WaitLog
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
     from types import TracebackType
-
-log = logging.getLogger("cgs")
 
 POLL_INTERVAL = 2.0
 FIRST_PAUSE = 10.0
@@ -265,7 +263,7 @@ class Inbox:
         self._wait = wait
         self._since = time.monotonic()
         self._left: dict[str, Left] = {}
-        self._obstacle: Unavailable | Refused | None = None
+        self._waiting = WaitLog("waiting for queries")
 
     def take(self) -> Question | None:
         """Asks once, and returns the earliest question that is due."""
@@ -274,11 +272,9 @@ class Inbox:
         except (Unavailable, Refused) as why:
             if not is_passing(why):
                 raise
-            if self._obstacle is None or self._obstacle.code != why.code:
-                log.warning("waiting for queries: %s", why)
-            self._obstacle = why
+            self._waiting.failed(why)
             return None
-        self._obstacle = None
+        self._waiting.succeeded()
         now = time.monotonic()
         # A run is unlisted while another runner holds it. Its pause must outlast that, or two runners that face the
         # same obstacle would take turns without pausing.
@@ -300,15 +296,19 @@ class Inbox:
         """Returns whether no question has come in time. Fails if that may have another reason."""
         if self._wait is None or time.monotonic() - self._since < self._wait:
             return False
-        if self._obstacle is not None:
-            raise self._obstacle
+        if self._waiting.reason is not None:
+            raise self._waiting.reason
         return True
 
     def pause(self) -> float:
         """Returns the seconds until the next request."""
+        interval, reason = self._interval, self._waiting.reason
+        if reason is not None and reason.code in SERVICE_CHANGES:
+            # Each request can make the sidecar verify the service again.
+            interval = max(interval, POLL_INTERVAL)
         if self._wait is None:
-            return self._interval
-        return min(max(self._since + self._wait - time.monotonic(), 0), self._interval)
+            return interval
+        return min(max(self._since + self._wait - time.monotonic(), 0), interval)
 
     def postpone(self, question: Question) -> None:
         """Has a question wait that the program has had, if it is still open."""
