@@ -112,6 +112,15 @@ def test_pilot_from_nothing_to_a_fourth_party(tmp_path: Path) -> None:
         everybody[HOST].run("cgs result verify statement.json")
         assert "lungs,800,119100" in everybody["birch"].type("cgs job run study-2 spend --review", lambda _: "")
 
+        # A clean room also starts without data that it cannot open.
+        room, _ = reader.rooms["study-2"]
+        room.terminate()
+        room.wait(tools.LIMIT)
+        for file in everybody[HOST].home.glob("*.age"):
+            file.unlink()
+        reader.rooms["study-2"] = everybody[HOST].start("cgs room run study-2", "ready for")
+        assert "warning: starting without data " in reader.rooms["study-2"][1].read_text()
+
         ending = reader.follow("## End the pilot", "As Helio, stop")
         assert "no inconsistencies found" in ending
         assert "ContractDisabled" in everybody["ada"].run(f"cgs result open study {run}", code=4)

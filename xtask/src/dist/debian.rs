@@ -12,8 +12,9 @@ use crate::{
 
 const CONTROL: &str = include_str!("../../../deploy/debian/control");
 /// Files in `deploy/debian` and their installation paths.
-const FILES: [(&str, &str); 3] = [
+const FILES: [(&str, &str); 4] = [
     ("cgs@.service", "usr/lib/systemd/system/cgs@.service"),
+    ("cgs-room@.service", "usr/lib/systemd/user/cgs-room@.service"),
     ("cgs.sysusers", "usr/lib/sysusers.d/cgs.conf"),
     ("cgs.default", CONFIGURATION),
 ];
@@ -261,6 +262,7 @@ mod tests {
             "systemd/cgs-agent.service",
             "systemd/cgs-desk.service",
             "debian/cgs@.service",
+            "debian/cgs-room@.service",
         ];
         let place = |unit: &str| {
             let name = Path::new(unit).file_name().unwrap();

@@ -21,12 +21,13 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::support::{CGS, Node, ROOT_CERTIFICATES, TestUser, free_port};
+use crate::support::{CGS, Node, ROOT_CERTIFICATES, TestUser, clean_room::genuine, free_port};
 
-const UNITS: [&str; 3] = [
+const UNITS: [&str; 4] = [
     "systemd/cgs-agent.service",
     "systemd/cgs-desk.service",
     "debian/cgs@.service",
+    "debian/cgs-room@.service",
 ];
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 /// systemd's default `TimeoutStopSec`: the seconds between asking a process to stop and killing it.
@@ -168,6 +169,30 @@ fn agent_unit_starts_and_stops() {
     agent.assert_stops(&unit);
 }
 
+#[test]
+fn clean_room_unit_contacts_the_service_and_allows_the_job_sandbox() {
+    let unit = Unit::read("debian/cgs-room@.service");
+    assert_eq!(unit.get("Restart"), Some("always"));
+    for setting in ["RestrictNamespaces", "SystemCallFilter", "ProtectHostname"] {
+        assert_eq!(unit.get(setting), None, "{setting}");
+    }
+    let (home, passphrase) = user();
+    let evidence = genuine("caci/encryption/attestation.json");
+    let mut command = unit.command(home.path(), |word| match word {
+        "%i" => Some("study".into()),
+        "${ROOM_WORK_DIR}" => Some(home.path().join("work")),
+        "$ROOM_OPTIONS" => Some(format!("--attestation-report={evidence}").into()),
+        _ => None,
+    });
+    set_passphrase(&mut command, &unit, &passphrase);
+    command.env("CGS_PROFILE", "ada").current_dir(home.path());
+    let log = home.path().join("log");
+    let mut room = UnitProcess::new(&mut command, log.clone());
+    room.child.wait().unwrap();
+    let said = fs::read_to_string(log).unwrap();
+    assert!(said.contains("unreachable"), "{said}");
+}
+
 /// Returns the command from the team portal's unit, and the directory containing the portal's settings.
 fn desk(unit: &Unit, home: &Path, passphrase: &Path) -> (Command, PathBuf) {
     let folder = home.join("cgs-desk");
@@ -248,7 +273,7 @@ fn units_restart_without_hitting_start_limit() {
         let unit = Unit::read(name);
         let interval = unit.seconds("StartLimitIntervalSec", START_LIMIT_INTERVAL);
         let pause = unit.seconds("RestartSec", "0.1");
-        assert_eq!(unit.get("Restart"), Some("on-failure"), "{name}");
+        assert!(matches!(unit.get("Restart"), Some("on-failure" | "always")), "{name}");
         assert!(5.0 * pause > interval, "{name}");
     }
 }

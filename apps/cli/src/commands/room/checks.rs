@@ -37,6 +37,8 @@ pub(super) struct Checks<'a> {
     pub(super) contract: &'a str,
     /// Data sets that the operator has chosen not to check.
     pub(super) skipped: &'a [String],
+    /// Whether an unavailable data set prevents the start. The built-in workloads open data only when a run needs it.
+    pub(super) requires_data: bool,
     /// Total time to wait for owners' services that are unavailable.
     pub(super) wait: Duration,
     pub(super) places: &'a [DataPlace],
@@ -106,6 +108,10 @@ impl Checks<'_> {
         let mut next = String::new();
         if obstacles.is_empty() {
             for (secret, obstacle) in self.check_data(&secrets, &people, context).await? {
+                if !self.requires_data {
+                    context.note(warning(&obstacle));
+                    continue;
+                }
                 let _ = write!(next, " --skip-check {}", crypto::shell_word(&one_line(&secret.name)));
                 obstacles.push(obstacle);
             }
@@ -187,6 +193,9 @@ impl Checks<'_> {
                         "{owner}, by granting the data again, if it is still a member. Otherwise the parties, with a \
                          replacement contract that does not need this data"
                     ),
+                    Some("TrustedHostNotAllowed") if !self.requires_data => {
+                        format!("{owner}, if a run needs this secret and it accepts that you can read the secret")
+                    }
                     // The service does not tell a trusted host whether such a secret is a data grant.
                     Some("TrustedHostNotAllowed") => format!(
                         "{OPERATOR}, with --skip-check, if the workload does not need this secret. Otherwise {owner}, \
@@ -326,6 +335,11 @@ impl StoredSecret {
     fn is(&self, name: &str) -> bool {
         name == self.name || name.replacen('/', "_", 1) == self.id || name == self.id
     }
+}
+
+fn warning(Obstacle { subject, why, fix }: &Obstacle) -> String {
+    let text = format!("warning: starting without {subject}: {why}\n  who can fix it: {fix}");
+    visible(&text).into_owned()
 }
 
 fn report(contract: &str, obstacles: &[Obstacle], next: &str) -> String {

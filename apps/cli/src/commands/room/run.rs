@@ -140,6 +140,7 @@ pub(super) async fn run(args: &RunArgs, context: &Context) -> Result {
             let checks = Checks {
                 contract: &args.contract,
                 skipped: &args.skip_check,
+                requires_data: !args.workload.is_implied(),
                 wait: Duration::from_secs(args.wait.into()),
                 places: api.places(),
                 room,
