@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use crypto::{Zeroizing, hmac_sha256, wrap};
+use crypto::{CryptoError, Zeroizing, hmac_sha256, wrap};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -405,7 +405,8 @@ impl Service {
         let sealed = STANDARD
             .decode(sealed.sealed)
             .map_err(|why| malformed(why.to_string()))?;
-        let opened = self.decrypt_as_caller(&share_context(contract, id), sealed).await?;
+        let opened = self.decrypt_as_caller(&share_context(contract, id), sealed).await;
+        let opened = opened.map_err(|why| explain_lost_key(why, contract, id))?;
         let (share, key) = opened
             .split_at_checked(KEY_SHARE_LEN)
             .ok_or_else(|| malformed("the share is too short".into()))?;
@@ -452,6 +453,20 @@ fn share_context(contract: &str, id: &str) -> Vec<u8> {
     .concat()
 }
 
+/// Explains a key share that none of the reviewer's keys decrypts.
+fn explain_lost_key(error: ClientError, contract: &str, id: &str) -> ClientError {
+    if !matches!(error, ClientError::Crypto(CryptoError::Decryption)) {
+        return error;
+    }
+    ClientError::Crypto(CryptoError::Key {
+        what: "key for this result",
+        why: format!(
+            "{id} was encrypted for a signing key that this profile does not have. If that key is lost, the result \
+             must be rejected and run again. To reject it, run `cgs result reject {contract} {id} --reason TEXT`"
+        ),
+    })
+}
+
 fn result_path(contract: &str, id: &str, rest: &str) -> Result<String> {
     Ok(format!(
         "{}/results/{}{rest}",
@@ -471,6 +486,17 @@ pub(super) fn steps_path(contract: &str, rest: &str, from: Option<u64>, to: Opti
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn result_for_a_lost_key_must_be_rejected_and_run_again() {
+        let said = explain_lost_key(CryptoError::Decryption.into(), "study", "r").to_string();
+        assert!(
+            said.contains("run again") && said.contains("cgs result reject study r"),
+            "{said}"
+        );
+        let other = explain_lost_key(ClientError::NoIdentity, "study", "r");
+        assert!(matches!(other, ClientError::NoIdentity));
+    }
 
     #[test]
     fn results_parse_with_and_without_description() {
