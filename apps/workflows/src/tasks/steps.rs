@@ -268,7 +268,10 @@ fn clean_room(progress: &Progress, names: &Names) -> Step {
         .iter()
         .filter(|((kind, name), _)| *kind != CarriedKind::Table && !is_proposed(name));
     tasks.extend(carried.map(|((kind, name), members)| carry_over(*kind, name, members, names)));
-    let summary = if progress.has_run() {
+    let wait = workload.longest_wait(client::now());
+    let summary = if let Some(wait) = &wait {
+        wait.as_str()
+    } else if progress.has_run() {
         "Has run"
     } else if workload.has_runner_started {
         "A job runner has started, but there is no output yet"
@@ -278,7 +281,7 @@ fn clean_room(progress: &Progress, names: &Names) -> Step {
         "No run yet"
     };
     Step {
-        is_done: progress.has_run() && tasks.is_empty(),
+        is_done: progress.has_run() && tasks.is_empty() && wait.is_none(),
         ..StepKind::CleanRoom.open(summary, tasks)
     }
 }

@@ -90,6 +90,24 @@ impl Workload {
         })
     }
 
+    /// Says how long the oldest run or query has waited for a clean room, once that is at least a minute.
+    pub(super) fn longest_wait(&self, now: i64) -> Option<String> {
+        let runs = self.open_runs.iter().map(|run| (run, "run"));
+        let queries = self.open_queries.iter().map(|query| (query, "query"));
+        let (asked, kind) = runs
+            .chain(queries)
+            .filter(|(question, _)| question.state == QuestionState::Asked || question.blocked.is_some())
+            .filter_map(|(question, kind)| Some((Moment::try_from(question.time.clone()).ok()?.0, kind)))
+            .min()?;
+        let waited = match now.saturating_sub(asked) / 60 {
+            ..1 => return None,
+            1 => "a minute".to_owned(),
+            minutes @ 2..120 => format!("{minutes} minutes"),
+            minutes => format!("{} hours", minutes / 60),
+        };
+        Some(format!("The oldest {kind} has waited for {waited}"))
+    }
+
     /// Returns the analyses that are in this state.
     pub(super) fn analyses(&self, state: ContractState) -> impl Iterator<Item = &UserDocument> {
         let in_state = self.documents.iter().filter(move |document| document.state == state);
@@ -154,4 +172,33 @@ async fn missing_approvers(service: &Service, document: &UserDocument) -> client
     let approvers = document.approvers.iter().flatten().map(|approver| approver.id.clone());
     let missing = approvers.filter(|id| ballots.iter().all(|ballot| ballot.approver_id != *id));
     Ok((document.id.clone(), missing.collect()))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn longest_wait_ignores_new_and_executing_runs() {
+        const START: i64 = 1_800_000_000;
+        let run = |state: QuestionState, asked: i64| -> Question {
+            let time = Moment(START + asked).to_string();
+            let run = json!({
+                "id": "r", "state": state, "by": "ada", "analysis": "a", "digest": "", "parameters": {}, "time": time,
+            });
+            serde_json::from_value(run).unwrap()
+        };
+        let workload = Workload {
+            open_runs: vec![run(QuestionState::Begun, -9000), run(QuestionState::Asked, 0)],
+            open_queries: vec![run(QuestionState::Asked, 30)],
+            ..Workload::default()
+        };
+        assert_eq!(workload.longest_wait(START + 59), None);
+        for (seconds, text) in [(60, "a minute"), (600, "10 minutes"), (86_400, "24 hours")] {
+            let expected = format!("The oldest run has waited for {text}");
+            assert_eq!(workload.longest_wait(START + seconds), Some(expected));
+        }
+    }
 }
