@@ -236,6 +236,18 @@ groups:
             Raise the limit with `LimitNOFILE` in the systemd unit, or with `ulimit -n`.
             See docs/reference/limits.md
 
+      - alert: CgsRunWaiting
+        # A query expires after an hour, so the alert must fire before then.
+        expr: max by (job) (cgs_oldest_waiting_run_seconds{job="cgs"}) > 1800
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: A run or query has waited {{ $value | humanizeDuration }} for a clean room
+          description: >-
+            Ask the parties to run `cgs status`. The clean room's operator may need to start it or add runners.
+            See docs/workloads/room.md#keep-a-clean-room-running
+
       - alert: CgsBackupOverdue
         # The backup's metric comes from the machine that takes the backup, under any job name. The nodes supply the
         # service key, so a backup that has never succeeded is overdue too. The one-hour ranges bridge restarts, and

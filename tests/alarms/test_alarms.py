@@ -70,6 +70,7 @@ def healthy() -> dict[str, str]:
             f'cgs_group_members{{{of}, role="voter"}}': always(3),
             f"cgs_resumes_total{{{of}}}": always(4),
             f"cgs_resume_awaited{{{of}}}": always(0),
+            f"cgs_oldest_waiting_run_seconds{{{of}}}": always(0),
             f"cgs_clock_correction_seconds{{{of}}}": always(0),
             f'cgs_certificate_ends_soon{{{of}, certificate="node"}}': always(0),
             f"cgs_commit_duration_seconds_sum{{{of}}}": growing(0.3),
@@ -239,6 +240,8 @@ def cases() -> Iterator[tuple[str, dict[str, str], set[str]]]:
     yield "a lost token issuer", changed("a", {"cgs_jwt_key_refreshes_total": fails}), {"CgsTokenKeysNotFetched"}
     yield "no memory for scripts", changed("a", {"cgs_scripts_total": after(0, 1)}), {"CgsScriptsNotRun"}
     yield "many connections", changed("c", {"process_open_fds": after(60, 1000)}), {"CgsFewFilesLeft"}
+    yield "a short queue", changed("abc", {"cgs_oldest_waiting_run_seconds": after(0, 600)}), set()
+    yield "no runner", changed("abc", {"cgs_oldest_waiting_run_seconds": growing(INTERVAL)}), {"CgsRunWaiting"}
     yield from backup_cases()
     yield from pod_cases()
 

@@ -5,7 +5,10 @@
 //! no proof of possession, so anyone with the evidence could replay the clean room's requests and exhaust its limits.
 //! Evidence also identifies machines and their firmware.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use crypto::{Digest, sha256};
 use handler::{ApiError, Caller, Input, List, Output, Result, to_js_text};
@@ -33,13 +36,20 @@ const MIN_PART_BYTES: usize = 1024;
 /// Maximum number of deduplicated parts per contract. Further parts are stored inline in each record.
 const MAX_PARTS: usize = 256;
 
-/// Maximum number of evidence records per contract. When this limit or the size limit is exceeded, the oldest records
-/// are evicted, so a party that needs all evidence must export it regularly.
+/// Maximum number of evidence records in each of a contract's queues. When this limit or the size limit is exceeded, the
+/// oldest records are evicted, so a party that needs all evidence must export it regularly.
 const MAX_STORED_RECORDS: usize = 1000;
 const MAX_STORED_BYTES: usize = 4 << 20;
 
-/// The private table that maps a contract ID to its [`QueueSummary`].
-const QUEUE_SUMMARIES: &str = "evidence_queues";
+/// With nonces, every request has new evidence. Requests that clean rooms keep repeating therefore have a queue of their
+/// own, in which they cannot evict the evidence of key releases.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum EvidenceQueue {
+    /// Key releases, charges, and the start and end of a query or run.
+    Releases,
+    /// Consent checks, and requests to claim, join or give back a run.
+    Routine,
+}
 
 /// An evidence digest, as it appears in key release and charge records.
 #[derive(Debug, Serialize, JsonSchema)]
@@ -77,9 +87,9 @@ struct QueueSummary {
 ///
 /// # Errors
 /// 500 if a record is invalid.
-pub(crate) fn keep(tx: &mut Tx, contract: &str, digest: &Digest, caches: &Caches) -> Result {
-    let table = table(contract);
-    if tx.has(&table, digest) {
+pub(crate) fn keep(tx: &mut Tx, contract: &str, queue: EvidenceQueue, digest: &Digest, caches: &Caches) -> Result {
+    let table = queue.table(contract);
+    if tx.has(&EvidenceQueue::Releases.table(contract), digest) || tx.has(&table, digest) {
         return Ok(());
     }
     // The evidence document is missing from this node's cache if another node verified it. In that case it is stored
@@ -97,7 +107,7 @@ pub(crate) fn keep(tx: &mut Tx, contract: &str, digest: &Digest, caches: &Caches
         attestation,
         parts
     }));
-    enqueue_and_evict(tx, contract, digest, record.len())?;
+    enqueue_and_evict(tx, contract, queue, digest, record.len())?;
     tx.put(&table, digest.to_vec(), record);
     Ok(())
 }
@@ -125,9 +135,9 @@ fn store_parts(tx: &mut Tx, contract: &str, members: &mut Map<String, Value>) ->
 }
 
 /// Appends a record to the eviction queue, and evicts the oldest records while the limits are exceeded.
-fn enqueue_and_evict(tx: &mut Tx, contract: &str, digest: &Digest, bytes: usize) -> Result {
-    let order = order_table(contract);
-    let QueueSummary { next, total } = QueueSummary::read(tx, contract)?;
+fn enqueue_and_evict(tx: &mut Tx, contract: &str, queue: EvidenceQueue, digest: &Digest, bytes: usize) -> Result {
+    let order = queue.order_table(contract);
+    let QueueSummary { next, total } = QueueSummary::read(tx, contract, queue)?;
     let mut total = total.saturating_add(bytes);
     while (tx.len(&order) >= MAX_STORED_RECORDS || total > MAX_STORED_BYTES)
         && let Some(key) = tx.keys_after(&order, None, 1).pop()
@@ -135,7 +145,7 @@ fn enqueue_and_evict(tx: &mut Tx, contract: &str, digest: &Digest, bytes: usize)
         let place = EvictionEntry::parse(&order, &tx.get(&order, &key).unwrap_or_default())?;
         total = total.saturating_sub(place.bytes);
         let evicted = hex::decode(&place.digest).map_err(|why| records::invalid_record(&order, why))?;
-        tx.remove(&table(contract), evicted);
+        tx.remove(&queue.table(contract), evicted);
         tx.remove(&order, key);
     }
     let digest = hex::encode(digest);
@@ -145,7 +155,7 @@ fn enqueue_and_evict(tx: &mut Tx, contract: &str, digest: &Digest, bytes: usize)
         to_js_text(&json!(EvictionEntry { digest, bytes })),
     );
     let summary = QueueSummary { next: next + 1, total };
-    tx.put(QUEUE_SUMMARIES, contract.to_owned(), to_js_text(&json!(summary)));
+    tx.put(&queue.summary_table(), contract.to_owned(), to_js_text(&json!(summary)));
     Ok(())
 }
 
@@ -156,11 +166,12 @@ impl EvictionEntry {
 }
 
 impl QueueSummary {
-    fn read(tx: &mut Tx, contract: &str) -> Result<Self> {
-        let order = order_table(contract);
-        if let Some(stored) = tx.get(QUEUE_SUMMARIES, contract.as_bytes()) {
+    fn read(tx: &mut Tx, contract: &str, queue: EvidenceQueue) -> Result<Self> {
+        let summaries = queue.summary_table();
+        let order = queue.order_table(contract);
+        if let Some(stored) = tx.get(&summaries, contract.as_bytes()) {
             let stored: Self =
-                serde_json::from_slice(&stored).map_err(|why| records::invalid_record(QUEUE_SUMMARIES, why))?;
+                serde_json::from_slice(&stored).map_err(|why| records::invalid_record(&summaries, why))?;
             // An older node appends to the queue without updating the summary.
             let last = stored.next.saturating_sub(1).to_be_bytes();
             if tx.keys_after(&order, Some(&last), 1).is_empty() {
@@ -190,12 +201,12 @@ impl QueueSummary {
 pub fn list_evidence(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output<List<EvidenceDigest>>> {
     let contract = input.param("contractId");
     require_party(tx, caller, contract)?;
-    let digests = tx.entries(&table(contract));
-    let digest = |digest: &[u8]| EvidenceDigest {
-        digest: hex::encode(digest),
-    };
+    let stored = EvidenceQueue::ALL
+        .into_iter()
+        .flat_map(|queue| tx.entries(&queue.table(contract)));
+    let digests: BTreeSet<String> = stored.map(|(key, _)| hex::encode(key)).collect();
     Output::from_body(&List {
-        value: digests.iter().map(|(key, _)| digest(key)).collect(),
+        value: digests.into_iter().map(|digest| EvidenceDigest { digest }).collect(),
     })
 }
 
@@ -209,14 +220,15 @@ pub fn get_evidence(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Outpu
     require_party(tx, caller, contract)?;
     let digest = input.param("digest");
     let key = hex::decode(digest).unwrap_or_default();
-    let Some(record) = tx.get(&table(contract), &key) else {
+    let tables = EvidenceQueue::ALL.map(|queue| queue.table(contract));
+    let Some((table, record)) = tables.iter().find_map(|table| Some((table, tx.get(table, &key)?))) else {
         let message = format!(
             "Contract '{contract}' has no evidence with digest '{}'.",
             lossy(digest.as_bytes())
         );
         return Err(ApiError::not_found(codes::EVIDENCE_NOT_FOUND, message));
     };
-    let invalid = |why: serde_json::Error| records::invalid_record(&table(contract), why);
+    let invalid = |why: serde_json::Error| records::invalid_record(table, why);
     let record: EvidenceRecord = serde_json::from_slice(&record).map_err(invalid)?;
     let EvidenceRecord {
         kind,
@@ -242,16 +254,32 @@ fn require_party(tx: &mut Tx, caller: &Caller, contract: &str) -> Result {
     Err(terms::not_party(&caller.id, contract, "read clean room evidence"))
 }
 
-fn table(contract: &str) -> String {
-    format!("evidence-{contract}")
+impl EvidenceQueue {
+    const ALL: [Self; 2] = [Self::Releases, Self::Routine];
+
+    fn prefix(self) -> &'static str {
+        match self {
+            Self::Releases => "evidence",
+            Self::Routine => "routine_evidence",
+        }
+    }
+
+    fn table(self, contract: &str) -> String {
+        format!("{}-{contract}", self.prefix())
+    }
+
+    fn order_table(self, contract: &str) -> String {
+        format!("{}_order-{contract}", self.prefix())
+    }
+
+    /// Returns the private table that maps a contract ID to its [`QueueSummary`].
+    fn summary_table(self) -> String {
+        format!("{}_queues", self.prefix())
+    }
 }
 
 fn parts_table(contract: &str) -> String {
     format!("evidence_parts-{contract}")
-}
-
-fn order_table(contract: &str) -> String {
-    format!("evidence_order-{contract}")
 }
 
 #[cfg(test)]

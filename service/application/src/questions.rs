@@ -26,6 +26,7 @@
 
 mod answer;
 pub mod audit;
+mod backlog;
 mod cancel;
 mod join;
 mod leases;
@@ -51,6 +52,7 @@ use crate::{
     },
     authorisation::require_active_member,
     charges,
+    evidence::EvidenceQueue,
     format_level::{require_level_2, require_level_5},
     history::invalid_query_value,
     jobs, languages,
@@ -74,6 +76,7 @@ use crate::{
     user_proposals,
 };
 pub use answer::answer;
+pub use backlog::longest_wait;
 pub use cancel::{SignedCancellation, cancel};
 pub use join::{GroupMembership, join};
 pub use leases::{RunAttempt, claim, release, renew};
@@ -464,7 +467,13 @@ fn settle(
     now: &Instant,
 ) -> AttestedResult<QuestionStatus> {
     let question = QuestionRecord {
-        room: Some(record_attestation(tx, context, request, now.date)?),
+        room: Some(record_attestation(
+            tx,
+            context,
+            request,
+            now.date,
+            Some(EvidenceQueue::Releases),
+        )?),
         ..question
     };
     let mut output = Output::from_body(&question.status(id, now))?;

@@ -18,7 +18,8 @@ use super::{
     request::{AdmittedRequest, ResponseKey},
 };
 use crate::{
-    evidence, groups,
+    evidence::{self, EvidenceQueue},
+    groups,
     idempotency::LAST_REPORTS,
     option_status::require_consent,
     records::{CHARGES, RELEASES, add_some, invalid},
@@ -178,8 +179,8 @@ impl ReleaseRecord {
 
     /// Stores the record and the evidence it refers to. Returns the record's SHA-256, which becomes the claims digest
     /// in the transaction's receipt.
-    fn write(&self, tx: &mut Tx, context: &AttestedContext) -> Result<Digest> {
-        evidence::keep(tx, &self.contract, &self.evidence, context.caches())?;
+    fn write(&self, tx: &mut Tx, context: &AttestedContext, queue: EvidenceQueue) -> Result<Digest> {
+        evidence::keep(tx, &self.contract, queue, &self.evidence, context.caches())?;
         let text = self.text();
         let digest = sha256(text.as_bytes());
         tx.put(self.table, self.contract.clone(), text);
@@ -271,7 +272,7 @@ pub(crate) fn release_with_transaction(
     let release = PendingRelease::new(context, request, Box::new(make))?;
     let record = count(tx, context, request, &lineage, item)?;
     let mut output = Output::empty();
-    output.claims_digest = record.write(tx, context)?;
+    output.claims_digest = record.write(tx, context, EvidenceQueue::Releases)?;
     Ok(AttestedOutput {
         output,
         record: Some(record),
@@ -405,7 +406,7 @@ pub(crate) fn report_consent<T>(
     let lineage = Lineage::read(tx, request.contract())?;
     let charge = terms::charge(tx, &lineage, (item.kind, item.id), None, context.clocks())?;
     let record = record.with_charge(charge, None, context);
-    output.claims_digest = record.write(tx, context)?;
+    output.claims_digest = record.write(tx, context, EvidenceQueue::Routine)?;
     Ok(AttestedOutput {
         output,
         record: Some(record),
@@ -426,7 +427,7 @@ pub(crate) fn record_charge(
     mut output: Output,
 ) -> Result<AttestedOutput> {
     let record = ReleaseRecord::for_table(CHARGES, request, with_attestation_fields(charge, request));
-    output.claims_digest = record.write(tx, context)?;
+    output.claims_digest = record.write(tx, context, EvidenceQueue::Releases)?;
     Ok(AttestedOutput {
         output,
         record: Some(record),
@@ -434,8 +435,8 @@ pub(crate) fn record_charge(
     })
 }
 
-/// Stores the evidence of a clean room that modifies a record at `time`, and returns the attestation fields to add to
-/// that record.
+/// Returns the attestation fields for a record that a clean room modifies at `time`, and stores its evidence in `queue`,
+/// if one is given.
 ///
 /// # Errors
 /// 500 if an evidence record is invalid.
@@ -444,8 +445,11 @@ pub(crate) fn record_attestation(
     context: &AttestedContext,
     request: &AdmittedRequest,
     time: Moment,
+    queue: Option<EvidenceQueue>,
 ) -> Result<Map<String, Value>> {
-    evidence::keep(tx, request.contract(), request.evidence(), context.caches())?;
+    if let Some(queue) = queue {
+        evidence::keep(tx, request.contract(), queue, request.evidence(), context.caches())?;
+    }
     let mut record = Map::from_iter([("time".to_owned(), time.to_string().into())]);
     context.instant(time).add_uptime_to(&mut record);
     Ok(with_attestation_fields(record, request))

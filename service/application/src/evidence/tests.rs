@@ -3,6 +3,8 @@ use serde_json::json;
 use super::*;
 use crate::testing::{commit, input, member, refused, with_policy};
 
+const QUEUE_SUMMARIES: &str = "evidence_queues";
+
 fn digest(number: usize) -> Digest {
     sha256(&number.to_be_bytes())
 }
@@ -16,9 +18,13 @@ fn evidence(signed: &str) -> Evidence {
 }
 
 fn keep_one(tx: &mut Tx, caches: &Caches, number: usize, signed: &str) {
+    keep_in(EvidenceQueue::Releases, tx, caches, number, signed);
+}
+
+fn keep_in(queue: EvidenceQueue, tx: &mut Tx, caches: &Caches, number: usize, signed: &str) {
     let of = digest(number);
     caches.documents.insert(of, Arc::new(evidence(signed)), signed.len());
-    keep(tx, "c", &of, caches).unwrap();
+    keep(tx, "c", queue, &of, caches).unwrap();
 }
 
 fn read(tx: &mut Tx, who: &str, number: usize) -> Result<Value> {
@@ -79,9 +85,26 @@ fn eviction_fails_if_queue_entry_has_invalid_digest() {
         digest: "not hexadecimal".into(),
         bytes: MAX_STORED_BYTES
     });
-    tx.put(&order_table("c"), 0_u64.to_be_bytes().to_vec(), entry.to_string());
+    tx.put("evidence_order-c", 0_u64.to_be_bytes().to_vec(), entry.to_string());
     assert_eq!(
-        refused(enqueue_and_evict(&mut tx, "c", &digest(1), 1)),
+        refused(enqueue_and_evict(&mut tx, "c", EvidenceQueue::Releases, &digest(1), 1)),
         (500, "InternalError")
     );
+}
+
+#[test]
+fn routine_requests_evict_only_their_own_evidence() {
+    let mut tx = with_policy();
+    let caches = Caches::default();
+    let long = "r".repeat(MAX_STORED_BYTES / 10);
+    for number in 0..12 {
+        keep_in(EvidenceQueue::Routine, &mut tx, &caches, number, &long);
+        // Without nonces, a clean room checks consent and then obtains a key with the same evidence.
+        if number == 0 {
+            keep_one(&mut tx, &caches, number, &long);
+        }
+        tx = commit(tx);
+    }
+    let kept = [0, 1, 11].map(|number| read(&mut tx, "active", number).is_ok());
+    assert_eq!(kept, [true, false, true]);
 }

@@ -18,6 +18,7 @@ use super::{
 use crate::{
     attested::{AttestedContext, AttestedResult, bodies::WithSignedData, record_attestation},
     charges::verify_signed_request,
+    evidence::EvidenceQueue,
     groups::{Group, RunnerEndpoint, Seat, SeatLookup},
     jobs,
     question_record::QuestionState,
@@ -84,7 +85,7 @@ pub fn join(
         key: request.key_digest(),
         endpoint,
         assurance: assurance_of(&request),
-        room: record_attestation(tx, context, &request, run.now.date)?.into(),
+        room: record_attestation(tx, context, &request, run.now.date, Some(EvidenceQueue::Routine))?.into(),
     };
     let group = seating::group_to_join(tx, id, (&run.question, &job), attempt, &seat)?;
     let member = group.joined;

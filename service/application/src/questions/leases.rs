@@ -15,6 +15,7 @@ use crate::{
     analyses::is_identifier,
     attested::{AdmittedRequest, AttestedContext, AttestedResult, bodies::WithSignedData, record_attestation},
     charges::verify_signed_request,
+    evidence::EvidenceQueue,
     groups::RunId,
     question_record::{
         QuestionRecord, QuestionState,
@@ -54,7 +55,7 @@ pub fn claim(
     let holder = parse_holder(&data)?;
     run.require_permitted(tx)?;
     let lease = run.lease(tx)?.claim(tx, &holder, &run.question, run.clock())?;
-    respond(&run.record(tx, lease)?)
+    respond(&run.record(tx, lease, Some(EvidenceQueue::Routine))?)
 }
 
 /// `POST /app/contracts/{contractId}/questions/{questionId}/renew`: extends a lease if the run may still continue. The
@@ -76,7 +77,8 @@ pub fn renew(
     lease.require_current(&holder, attempt, &run.question)?;
     seating::require_leader(tx, &request, run.id, attempt)?;
     if lease.is_renewal_due(&run.now) {
-        lease = run.record(tx, lease.renew())?;
+        // No audit reads a renewal's evidence, and a long run would fill any queue with it.
+        lease = run.record(tx, lease.renew(), None)?;
     }
     respond(&lease)
 }
@@ -109,7 +111,7 @@ pub fn release(
     lease.require_current(&holder, attempt, &run.question)?;
     seating::require_leader(tx, &request, run.id, attempt)?;
     let is_withdrawn = require_run_consent(tx, request.contract(), run.id, context.now()).is_err();
-    respond(&run.record(tx, lease.release(code, is_withdrawn))?)
+    respond(&run.record(tx, lease.release(code, is_withdrawn), Some(EvidenceQueue::Routine))?)
 }
 
 /// Checks that the sender of the signed `data` may start, fail or answer a question, and returns its lease if it has one.
@@ -148,7 +150,7 @@ pub(super) fn count_execution(
     lease: Lease,
 ) -> Result {
     if !lease.has_begun {
-        RunRequest::read(tx, request, id, context)?.record(tx, lease.begin()?)?;
+        RunRequest::read(tx, request, id, context)?.record(tx, lease.begin()?, Some(EvidenceQueue::Releases))?;
     }
     Ok(())
 }
@@ -217,8 +219,8 @@ impl<'a> RunRequest<'a> {
         Ok(())
     }
 
-    fn record(&self, tx: &mut Tx, mut lease: Lease) -> Result<Lease> {
-        lease.room = record_attestation(tx, self.context, self.request, self.now.date)?.into();
+    fn record(&self, tx: &mut Tx, mut lease: Lease, queue: Option<EvidenceQueue>) -> Result<Lease> {
+        lease.room = record_attestation(tx, self.context, self.request, self.now.date, queue)?.into();
         lease.write(tx, self.request.contract(), self.id);
         Ok(lease)
     }

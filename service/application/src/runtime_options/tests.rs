@@ -205,6 +205,7 @@ fn d33_consent_check_is_recorded_once_until_it_changes() {
     assert_eq!(consent(&mut tx, &clean_room), (answer.clone(), None));
     let (_, other) = consent(&mut tx, &machine());
     assert_ne!(other.unwrap()["evidenceDigest"], record["evidenceDigest"]);
+    assert_eq!((tx.len("evidence-c"), tx.len("routine_evidence-c")), (0, 2));
     tx = commit(tx);
     assert_eq!(
         consent(&mut tx, &clean_room).1,

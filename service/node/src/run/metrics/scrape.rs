@@ -36,6 +36,7 @@ impl Collector for Scrape {
         let mut page = Page(encoder);
         self.build(&mut page)?;
         self.service(&mut page)?;
+        self.backlog(&mut page)?;
         self.group(&mut page)?;
         self.commits(&mut page)?;
         self.ledger(&mut page)?;
@@ -106,6 +107,15 @@ impl Scrape {
             "cgs_recovery_transactions",
             help,
             [([("state", "read")], done), ([("state", "all")], total)],
+        )
+    }
+
+    fn backlog(&self, page: &mut Page<'_>) -> fmt::Result {
+        let now = u64::try_from((self.now)()).unwrap_or(0).saturating_mul(1000);
+        page.gauge(
+            "cgs_oldest_waiting_run_seconds",
+            "Age of the oldest run or query that is waiting for a clean room, or 0 if there is none",
+            application::questions::longest_wait(&mut Tx::new(self.service.state()), now),
         )
     }
 

@@ -518,11 +518,47 @@ fn d106_group_of_100_costs_at_most_twelve_times_a_group_of_10() {
                 written += key.len() + value.as_deref().unwrap_or_default().len();
             }
         }
-        assert_eq!(world.tx.len("evidence-c"), size);
+        assert_eq!(world.tx.len("routine_evidence-c"), size);
         [reads, written, sent]
     });
     assert!(
         small.iter().zip(large).all(|(small, large)| large <= 12 * small),
         "{small:?} {large:?}"
     );
+}
+
+#[test]
+fn lease_requests_store_no_evidence_beside_key_releases() {
+    let mut world = World::with_spark_runs(2);
+    let with_new_evidence = |number: u8| {
+        let mut leader = runner(0);
+        leader.proven.as_mut().unwrap().identity = [number; 32];
+        leader
+    };
+    world.step(claim, &with_new_evidence(1)).unwrap();
+    world.now += 31 * SECOND;
+    world.step(renew, &with_new_evidence(2)).unwrap();
+    assert!(!world.last.is_read_only());
+    world.step(release, &with_new_evidence(3)).unwrap();
+    assert_eq!((world.tx.len("evidence-c"), world.tx.len("routine_evidence-c")), (0, 2));
+}
+
+#[test]
+fn longest_wait_counts_unattended_runs_from_public_tables() {
+    let wait_after = |world: &World, milliseconds: u64| {
+        let mut tx = commit(world.tx.clone());
+        let wait = longest_wait(&mut tx, world.now + milliseconds);
+        let (reads, _) = tx.into_parts();
+        assert!(reads.map_names().into_iter().all(kv::is_public));
+        wait
+    };
+    let mut world = World::with_spark_runs(2);
+    assert_eq!(wait_after(&world, HOUR), 3600);
+    assert_eq!(wait_after(&world, 8 * 24 * HOUR), 0, "the runs have expired");
+    for (id, members) in [("r", [0, 1]), ("s", [2, 3])] {
+        let data = world.form(id, &members).unwrap();
+        world.send_as(begin, &runner(members[0]), id, &data).unwrap();
+    }
+    assert_eq!(wait_after(&world, 10 * SECOND), 0, "the runs are executing");
+    assert_eq!(wait_after(&world, HOUR), 3600, "the leases have expired");
 }
