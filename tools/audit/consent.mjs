@@ -1,17 +1,19 @@
 // Whether the parties of a contract allowed what clean rooms were given, and what was done with results: the contract was in force,
 // nobody had withdrawn the consent to its execution or to the analysis, and after a recovery of the service all had signed the
-// recovered state first. So had, after a restart, each member whom all others are removing, if the contract, the analysis or the
-// secret is also its own. Clean rooms had also met a policy, and no departure had ended a consent (departures.mjs).
+// recovered state first. So had, after a restart, each voter (below format level 7, each member whom all others are removing), if
+// the contract, the analysis or the secret is also its own. Clean rooms had also met a policy, and no departure had ended a consent
+// (departures.mjs).
 
 import { POLICIES, lineageOf, membersWhoDecide } from "./charges.mjs";
+import { hasContinuityLevel } from "./continuity.mjs";
 import { hasCustodyLevel } from "./custody-chain.mjs";
 import { departedApprover, hasRemovedOwner, predatesDepartures, votelessKey, withdrawalCounts } from "./departures.mjs";
 import { compareWrites } from "./expected-writes.mjs";
 import { jobOf } from "./jobs.mjs";
-import { decides, hasVote } from "./resumes.mjs";
+import { awaited as unconfirmedVoters, decides, expectedVoters, firstMissedRestart, hasVote } from "./resumes.mjs";
 import {
   ACCEPTED_CONTRACTS, ACCEPTED_USER_DOCUMENTS, CHARGES, CONTRACT_TERMS, DOCUMENT_STATUS, EXECUTION_STATUS, MEMBERS_INFO,
-  NEXT_POLICIES, QUESTIONS, RECOVERIES, RECOVERY_CONFIRMATIONS, RELEASES, RESULT_STEPS, RESUME_WITNESSES, USERS_CERTS,
+  NEXT_POLICIES, QUESTIONS, RECOVERIES, RECOVERY_CONFIRMATIONS, RELEASES, RESULT_STEPS, RESUMES, RESUME_WITNESSES, USERS_CERTS,
   USER_IDENTITIES, VOTELESS_WITHDRAWALS,
 } from "./tables.mjs";
 import { policyOf } from "./software.mjs";
@@ -30,7 +32,7 @@ export function checkConsent(entry, state, report) {
       const isAdmitted = table === RESULT_STEPS || policyOf(record, textOf(contract), state).length > 0;
       const subject = table === RESULT_STEPS ? withJob(contract, record, state) : record;
       const check = table === RESULT_STEPS && opensApproved(record) ? faultOfOpening : faultOf;
-      const refusal = needsConsent(record) ? check(contract, subject, state) : undefined;
+      const refusal = needsConsent(record) ? check(contract, subject, state) : faultOfAbsentParty(contract, state);
       const fault = refusal ?? (isAdmitted ? undefined : "one to a clean room that no policy admitted");
       if (fault !== undefined) {
         report.difference(entry, undefined, `${what} of contract ${textOf(contract)}`, "one that its parties allowed", fault);
@@ -54,6 +56,21 @@ function withJob(contract, step, state) {
 // Clean rooms are also told whether they may log, and whether documents may be used, which depend on other records.
 function needsConsent({ kind, item }) {
   return kind !== "document-consent" && (kind !== "consent" || item === "execution");
+}
+
+/**
+ * An absent party's contract may be out of date, so the service refuses even the requests that need no consent.
+ * @param {string} contract
+ * @param {import("./state.mjs").View} state
+ * @returns {string | undefined}
+ */
+function faultOfAbsentParty(contract, state) {
+  if (!hasContinuityLevel(state) || expectedVoters(state).length === 0 || state.get(ACCEPTED_CONTRACTS, contract) === undefined) {
+    return undefined;
+  }
+  const { parties } = recordOf(CONTRACT_TERMS, contract, state).terms ?? {};
+  const absent = absentSinceRestart(state).find((id) => parties?.includes(id) ?? true);
+  return absent === undefined ? undefined : `one before member ${absent} had signed the state of the service`;
 }
 
 const opensApproved = ({ step, state }) => step === "opened" && state === "Approved";
@@ -99,8 +116,8 @@ function faultOf(contract, { analysis, item, kind, time }, state, { isRetained =
   const isSecret = ["secret", "owner-token"].includes(kind);
   const isOwner = (id) => isSecret && item.startsWith(`${id}_`);
   const hasPart = (id) => isParty(id) || approvers.includes(id) || isOwner(id);
-  const leaving = leavingMembers(state).find((id) => hasPart(id) && isAwaited(id, state));
-  const awaited = leaving ?? awaitedSinceRecovery(contract, terms ?? {}, state);
+  const absent = absentSinceRestart(state).find((id) => hasPart(id) || (kind === "token" && isAcceptedInAbsence(contract, id, state)));
+  const awaited = absent ?? awaitedSinceRecovery(contract, terms ?? {}, state);
   if (awaited !== undefined) {
     return `one before member ${awaited} had signed the state of the service`;
   }
@@ -129,6 +146,26 @@ function membersWhoApprove(analysis, formerParties, state) {
   const { approvers = [] } = recordOf(ACCEPTED_USER_DOCUMENTS, binaryOf(analysis), state);
   const members = approvers.filter(({ approverIdType }) => approverIdType === "member");
   return members.map(({ approverId }) => formerParties?.[approverId] ?? approverId);
+}
+
+/**
+ * @param {import("./state.mjs").View} state
+ * @returns {string[]} The members whose data is withheld even if the service has resumed.
+ */
+function absentSinceRestart(state) {
+  return hasContinuityLevel(state) ? unconfirmedVoters(state).map(textOf) : leavingMembers(state).filter((id) => isAwaited(id, state));
+}
+
+/**
+ * Such a contract gets no ID token. On an old disk, the others could have reused an ID that the member's own services trust.
+ * @param {string} contract
+ * @param {string} member
+ * @param {import("./state.mjs").View} state
+ * @returns {boolean} Whether the contract was accepted after the first restart that the member has missed.
+ */
+function isAcceptedInAbsence(contract, member, state) {
+  const restarted = state.written(RESUMES, String(firstMissedRestart(state, binaryOf(member)))) ?? 0;
+  return hasContinuityLevel(state) && state.written(ACCEPTED_CONTRACTS, contract) > restarted;
 }
 
 // Whether a member has not confirmed the last restart.

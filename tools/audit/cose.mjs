@@ -50,6 +50,7 @@ export function parseRequest(bytes) {
     type: header.get("ccf.gov.msg.type"),
     createdAt: header.get("ccf.gov.msg.created_at"),
     proposalId: header.get("ccf.gov.msg.proposal_id"),
+    upgrade: header.get("cgs.upgrade"),
     ...message,
   };
 }

@@ -44,15 +44,39 @@ export function latestEpoch(view) {
 // Appends an event to the draft, with the nonce that the audited transaction `entry` records for it.
 export function append(draft, entry, event) {
   const tip = tipOf(draft);
-  const [length, hash] = tip.head.split(".");
+  const [length] = tip.head.split(".");
   const record = binaryOf(JSON.stringify({ event, nonce: nonceOf(entry.tables.get(CUSTODY)?.get(length)) }));
-  const linked = sha256(LINK_LABEL, Buffer.from(hash, "hex"), sha256(Buffer.from(record, "latin1")));
-  const head = `${Number(length) + 1}.${linked.toString("hex")}`;
+  const head = link(tip.head, record);
   draft.put(CUSTODY, length, record);
   if (event.kind === "origin") {
     draft.put(ORIGINS, binaryOf(event.origin.serviceKey), length);
   }
   putTip(draft, event.kind === "epoch" ? { head, epoch: Number(length) } : { ...tip, head });
+}
+
+/**
+ * Whether the chain contains `head`, and has recorded nothing but elections since.
+ * @param {import("./state.mjs").View} view
+ * @param {string} head
+ * @returns {boolean}
+ */
+export function isCurrentButForTerms(view, head) {
+  let reached = head;
+  for (let number = Number(head.split(".")[0]); eventAt(view, number)?.kind === "term"; number += 1) {
+    reached = link(reached, view.get(CUSTODY, String(number)));
+  }
+  return reached === tipOf(view).head;
+}
+
+/**
+ * @param {string} head
+ * @param {string} record
+ * @returns {string} The head after `record` has been appended.
+ */
+function link(head, record) {
+  const [length, hash] = head.split(".");
+  const linked = sha256(LINK_LABEL, Buffer.from(hash, "hex"), sha256(Buffer.from(record, "latin1")));
+  return `${Number(length) + 1}.${linked.toString("hex")}`;
 }
 
 // Whether the holders for which `isIncluded` is true can decrypt the ledger together.

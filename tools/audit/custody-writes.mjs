@@ -13,18 +13,22 @@ import { isAcknowledged } from "./recovery-confirmations.mjs";
 import { sharesOf, raiseThreshold } from "./share-holders.mjs";
 import { Draft, ONLY, binaryOf, jsonOf, sortedJson, textOf } from "./state.mjs";
 import {
-  AWAITED_JOIN_POLICY, CUSTODY, CUSTODY_TIP, DEPARTURES, FORMAT, HANDOVER, KEY_APPROVALS, MEMBERS_ACKS, MEMBERS_INFO,
-  MEMBER_CONFIRMATIONS, NODE_SECRETS, ORIGINS, RECOVERY_SHARES, RESUMES, RUNNING_TIME, SECRETS, SERVICE_CONFIG, SERVICE_INFO,
-  THRESHOLD_FOLLOWS,
+  AWAITED_JOIN_POLICY, CUSTODY, CUSTODY_TIP, DEPARTURES, FORMAT, HANDOVER, HANDOVER_NODES, KEY_APPROVALS, MEMBERS_ACKS, MEMBERS_INFO,
+  MEMBER_CONFIRMATIONS, NODE_SECRETS, ORIGINS, RECOVERY_SHARES, RENEWALS, RESUMES, RETIRED_ANCHORS, RUNNING_TIME, SECRETS,
+  SERVICE_CONFIG, SERVICE_INFO, THRESHOLD_FOLLOWS,
 } from "./tables.mjs";
 
-const CUSTODY_TABLES = [CUSTODY, CUSTODY_TIP, DEPARTURES, MEMBER_CONFIRMATIONS, ORIGINS, KEY_APPROVALS, HANDOVER, AWAITED_JOIN_POLICY];
+const CUSTODY_TABLES = [
+  CUSTODY, CUSTODY_TIP, DEPARTURES, MEMBER_CONFIRMATIONS, ORIGINS, KEY_APPROVALS, HANDOVER, AWAITED_JOIN_POLICY, RETIRED_ANCHORS, RENEWALS,
+];
+// After the first transaction, nodes.mjs guards the approved nodes, because each is removed when it joins.
+const FIRST_TABLES = [...CUSTODY_TABLES, HANDOVER_NODES];
 const REKEY_TABLES = [SECRETS, NODE_SECRETS, RECOVERY_SHARES];
 
 export function checkFirstCustody(entry, state, report) {
   const draft = new Draft(state);
   for (const [table, writes] of entry.tables) {
-    if (!CUSTODY_TABLES.includes(table)) {
+    if (!FIRST_TABLES.includes(table)) {
       writes.forEach((value, key) => draft.put(table, key, value));
     }
   }
@@ -33,7 +37,7 @@ export function checkFirstCustody(entry, state, report) {
   if (attested !== undefined && isStrict(draft)) {
     recordOrigin(draft, entry, attested);
   }
-  compareWrites(entry, draft, report, CUSTODY_TABLES);
+  compareWrites(entry, draft, report, FIRST_TABLES);
 }
 
 export function checkCustody(entry, state, report) {

@@ -3,10 +3,13 @@
 //
 //   cgs.handover   the accepted offer, {key: {origin, evidence}, url}, until the first transaction under a new key removes it
 
-import { append, tipOf } from "./custody-chain.mjs";
+import { isDeepStrictEqual } from "node:util";
+
+import { hasContinuityLevel } from "./continuity.mjs";
+import { append, isCurrentButForTerms, tipOf } from "./custody-chain.mjs";
 import { findDuplicateKey } from "./custody.mjs";
 import { check } from "./expected-writes.mjs";
-import { countApprovals, recoveryCount, storeApproval } from "./key-approvals.mjs";
+import { approvalsOfVoters, recoveryCount, storeApproval } from "./key-approvals.mjs";
 import { verifyOrigin } from "./origin-evidence.mjs";
 import { isBound, isHandover, parseAttestedOrigin } from "./origins.mjs";
 import { hasQuorumRehearsed } from "./rehearsals.mjs";
@@ -14,6 +17,7 @@ import { awaited } from "./resumes.mjs";
 import { serviceKeyOf } from "./signed-payloads.mjs";
 import { ONLY, binaryOf, jsonOf, sortedJson } from "./state.mjs";
 import { COSE_SIGNATURES, FORMAT, HANDOVER, OPEN_PROPOSALS, SERVICE_INFO, SIGNATURES, TREE } from "./tables.mjs";
+import { applyTerms } from "./upgrade-terms.mjs";
 
 const LEVEL = 4;
 const DRILL_VALIDITY_SECONDS = 400 * 86_400;
@@ -23,21 +27,30 @@ const SIGNATURE_TABLES = [SIGNATURES, COSE_SIGNATURES, TREE];
 export function approveSuccessor(draft, signed) {
   checkReadiness(draft, signed.approval.origin);
   check(signed.approval.custody === tipOf(draft).head, "an approval for another state of the custody chain");
-  // If the successor fails after the final transaction, only the shares can restore the service.
-  check(hasQuorumRehearsed(draft, signed.createdAt - DRILL_VALIDITY_SECONDS), "too few members have recently run a recovery drill");
+  // Members that approve with terms run their drills at the same time, so the final transaction counts them.
+  if (signed.terms === undefined) {
+    checkDrills(draft, signed.createdAt);
+  }
   storeApproval(draft, recoveryCount(draft) + 1, signed);
 }
 
-// Repeats the final transaction; throws if the service must refuse it.
-export function concludeHandover(draft, entry) {
+// Repeats the final transaction; throws if the service must refuse it. Tests replace `verify`, because they cannot obtain a
+// signature from AMD.
+export function concludeHandover(draft, entry, verify = verifyOrigin) {
   const offer = jsonOf(entry.tables.get(HANDOVER).get(ONLY) ?? undefined);
   check(typeof offer?.url === "string" && Boolean(offer.key), "writes other than a successor's offer");
   check(!draft.has(HANDOVER, ONLY), "the service had already handed over");
   const key = parseAttestedOrigin(offer.key);
   checkReadiness(draft, key.origin);
-  const { voters, approvers } = countApprovals(draft, recoveryCount(draft) + 1, { origin: key.origin, custody: tipOf(draft).head });
-  check(voters > 0 && approvers === voters, "not every voting member has approved the successor");
-  verifyOrigin(key);
+  const approvals = approvalsOfVoters(draft, recoveryCount(draft) + 1);
+  const isApproved = approvals.every((stored) => isDeepStrictEqual(stored?.approval.origin, key.origin) && holds(draft, stored.approval));
+  check(approvals.length > 0 && isApproved, "not every voting member has approved the successor");
+  verify(key);
+  if (approvals.some(({ terms }) => terms !== undefined)) {
+    // The earliest date counts, so that one member's wrong clock cannot make the drills look old.
+    checkDrills(draft, Math.min(...approvals.map(({ createdAt }) => createdAt)));
+    applyTerms(draft, key.origin, approvals.map(({ terms }) => terms));
+  }
   draft.put(HANDOVER, ONLY, binaryOf(sortedJson({ key, url: offer.url })));
   append(draft, entry, { kind: "handover", successor: key.origin.serviceKey });
 }
@@ -50,6 +63,25 @@ export function checkFrozenLedger(entry, state, report) {
   if (!entry.tables.has(SIGNATURES) || ![...entry.tables.keys()].every((table) => SIGNATURE_TABLES.includes(table))) {
     report.difference(entry, undefined, "transaction after a handover", "the first transaction under a new key", "another transaction");
   }
+}
+
+/**
+ * From format level 7, a stored approval survives elections, but no restart or change of the members.
+ * @param {import("./state.mjs").View} view
+ * @param {import("./key-approvals.mjs").KeyApproval} approval
+ * @returns {boolean}
+ */
+function holds(view, { custody }) {
+  return custody === tipOf(view).head || (custody !== null && hasContinuityLevel(view) && isCurrentButForTerms(view, custody));
+}
+
+/**
+ * If the successor fails after the final transaction, only the shares can restore the service.
+ * @param {import("./state.mjs").View} view
+ * @param {number} at In Unix seconds.
+ */
+function checkDrills(view, at) {
+  check(hasQuorumRehearsed(view, at - DRILL_VALIDITY_SECONDS), "too few members have recently run a recovery drill");
 }
 
 function checkReadiness(view, successor) {

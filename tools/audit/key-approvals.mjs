@@ -12,11 +12,13 @@ import { decides } from "./resumes.mjs";
 import { ONLY, jsonOf, textOf } from "./state.mjs";
 import { KEY_APPROVALS, MEMBERS_INFO, SERVICE_INFO } from "./tables.mjs";
 import { parseUniqueJson } from "./unique-json.mjs";
+import { parseTerms, takesTerms } from "./upgrade-terms.mjs";
 
 /**
  * For a handover, `custody` is the head of the custody chain of the copy that is to hand over.
  * @typedef {{ origin: import("./origins.mjs").Origin, custody: ?string }} KeyApproval
- * @typedef {{ member: string, message: string, createdAt: number, approval: KeyApproval }} SignedApproval
+ * @typedef {{ createdAt: number, approval: KeyApproval, terms?: import("./upgrade-terms.mjs").UpgradeTerms }} StoredApproval
+ * @typedef {StoredApproval & { member: string, message: string }} SignedApproval
  */
 
 /** @returns {SignedApproval} The approval that a transaction records. Throws unless a voting member has signed it. */
@@ -29,28 +31,39 @@ export function verifyApproval(entry, state) {
   check(fault === undefined, fault);
   check(request.type === "service_key", `a request of type ${request.type}`);
   check(decides(jsonOf(state.get(MEMBERS_INFO, member))), "an approval by a member without a vote");
-  return { member, message, ...parseApproval(request) };
+  return { member, message, ...parseApproval(request), terms: takesTerms(state) ? parseTerms(request.upgrade) : undefined };
 }
 
 /**
- * Anyone who can read the ledger can replay an approval, so an approval never replaces a later one.
+ * Anyone who can read the ledger can replay an approval, so an approval never replaces a later one, or one of the same second
+ * that retires the anchors.
  * @param {import("./state.mjs").Draft} draft
  * @param {number} recovery
  * @param {SignedApproval} signed
  */
-export function storeApproval(draft, recovery, { member, message, createdAt, approval }) {
+export function storeApproval(draft, recovery, { member, message, createdAt, approval, terms }) {
   const stored = storedApproval(draft, recovery, member);
-  check(!isDeepStrictEqual(stored?.approval, approval), "an approval that the member had already given");
-  const isSuperseded = stored?.approval.custody === approval.custody && stored.createdAt > createdAt;
+  check(!isDeepStrictEqual([stored?.approval, stored?.terms], [approval, terms]), "an approval that the member had already given");
+  const dropsRetirement = stored?.createdAt === createdAt && stored.terms?.retireAnchors && !terms?.retireAnchors;
+  const isSuperseded = stored?.approval.custody === approval.custody && (stored.createdAt > createdAt || dropsRetirement);
   check(!isSuperseded, "the member has since approved another service key");
   draft.put(KEY_APPROVALS, `${recovery}.${member}`, message);
 }
 
 // The number of voting members, and how many of them have given exactly this approval.
 export function countApprovals(view, recovery, approval) {
+  const approvals = approvalsOfVoters(view, recovery);
+  return { voters: approvals.length, approvers: approvals.filter((stored) => isDeepStrictEqual(stored?.approval, approval)).length };
+}
+
+/**
+ * @param {import("./state.mjs").View} view
+ * @param {number} recovery
+ * @returns {(StoredApproval | undefined)[]} Each voting member's approval, if it has signed one.
+ */
+export function approvalsOfVoters(view, recovery) {
   const voters = view.entries(MEMBERS_INFO).filter(([, info]) => decides(jsonOf(info)));
-  const approvers = voters.filter(([id]) => isDeepStrictEqual(storedApproval(view, recovery, id)?.approval, approval));
-  return { voters: voters.length, approvers: approvers.length };
+  return voters.map(([id]) => storedApproval(view, recovery, id));
 }
 
 // The number of the latest recovery or handover, or 0.
@@ -61,7 +74,24 @@ export function recoveryCount(view) {
 // The signature was verified with the transaction that stored the approval.
 function storedApproval(view, recovery, member) {
   const message = view.get(KEY_APPROVALS, `${recovery}.${member}`);
-  return message === undefined ? undefined : parseApproval(parseRequest(Buffer.from(message, "base64")));
+  if (message === undefined) {
+    return undefined;
+  }
+  const request = parseRequest(Buffer.from(message, "base64"));
+  return { ...parseApproval(request), terms: takesTerms(view) ? storedTerms(request.upgrade) : undefined };
+}
+
+/**
+ * Below format level 7, the service stores an approval with any header, so a malformed header counts as none.
+ * @param {unknown} header
+ * @returns {import("./upgrade-terms.mjs").UpgradeTerms | undefined}
+ */
+function storedTerms(header) {
+  try {
+    return parseTerms(header);
+  } catch {
+    return undefined;
+  }
 }
 
 function parseApproval({ payload, createdAt }) {

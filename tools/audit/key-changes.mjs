@@ -9,11 +9,13 @@
 //   members.certs, members.encryption_public_keys   the new certificate, and the key for recovery shares
 //   cgs.member_certificates                         fingerprints of the certificates of renewed members, to their ids
 //   cgs.member_keys                                 the last change of each member, with the request
+//   cgs.renewals                                    from format level 7, by MEMBER.FINGERPRINT: the renewal that this certificate signed
 //   recovery_shares                                 issued anew for another recovery key, with a rekey (custody.mjs)
 
 import { X509Certificate, createPublicKey } from "node:crypto";
 
 import { idOf } from "./certificates.mjs";
+import { hasContinuityLevel } from "./continuity.mjs";
 import { isSignedBy, isSignedByKey, parseRequest } from "./cose.mjs";
 import { checkDistinctKeys, requireRekey, settleEpoch } from "./custody.mjs";
 import { issueShares } from "./effects.mjs";
@@ -24,7 +26,7 @@ import { memberNamed } from "./requests.mjs";
 import { noteRequest } from "./signed-time.mjs";
 import { Draft, ONLY, binaryOf, jsonOf, sortedJson, textOf } from "./state.mjs";
 import {
-  MEMBERS_CERTS, MEMBERS_INFO, MEMBERS_KEYS, MEMBER_CERTIFICATES, MEMBER_KEYS, SERVICE_INFO, USERS_CERTS,
+  MEMBERS_CERTS, MEMBERS_INFO, MEMBERS_KEYS, MEMBER_CERTIFICATES, MEMBER_KEYS, RENEWALS, SERVICE_INFO, USERS_CERTS,
 } from "./tables.mjs";
 import { serviceKeyOf } from "./signed-payloads.mjs";
 import { beginToRun, ranSince } from "./running-time.mjs";
@@ -87,6 +89,10 @@ function repeat(entry, state, draft) {
   } else {
     record.certificate = idOf(statement.certificate);
     record.nextSpareKey = signedBy === "spare" ? undefined : nextSpareKey;
+    if (signedBy === "certificate" && hasContinuityLevel(state)) {
+      const replaced = idOf(textOf(state.get(MEMBERS_CERTS, member)));
+      draft.put(RENEWALS, `${member}.${replaced}`, binaryOf(sortedJson({ certificate: record.certificate, request: record.request })));
+    }
     renew({ entry, state, draft, member, statement, fingerprint: binaryOf(record.certificate) });
     settleEpoch(draft, entry, (...wanted) => take(entry, draft, ...wanted));
   }

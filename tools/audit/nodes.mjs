@@ -1,9 +1,12 @@
-// Nodes that become trusted without a decision: only while the service has never been open, and only with evidence of an
-// SEV-SNP processor whose claims the join policy allows.
+// Nodes that become trusted without a decision. They need evidence of an SEV-SNP processor whose claims the join policy allows.
+// Either the service has never been open, or the members have approved the node with the current key (upgrade-terms.mjs).
 
+import { hasContinuityLevel } from "./continuity.mjs";
+import { compareWrites } from "./expected-writes.mjs";
 import { sha256 } from "./ledger.mjs";
-import { ONLY, binaryOf, jsonOf, textOf } from "./state.mjs";
-import { NODES_CLAIMS, NODES_INFO, SERVICE_INFO } from "./tables.mjs";
+import { serviceKeyOf } from "./signed-payloads.mjs";
+import { Draft, ONLY, binaryOf, jsonOf, textOf } from "./state.mjs";
+import { HANDOVER_NODES, NODES_CLAIMS, NODES_INFO, SERVICE_INFO } from "./tables.mjs";
 import { meetsTcb } from "./tcb.mjs";
 
 const POLICY = "public:ccf.gov.nodes.snp.";
@@ -11,12 +14,20 @@ const JOIN_PROGRAM = "public:ccf.gov.nodes.node_join_policy";
 const ALLOWED = '"AllowedToJoin"';
 
 export function checkTrustedNodes(entry, state, report) {
+  const draft = new Draft(state);
   for (const [id, record] of entry.tables.get(NODES_INFO) ?? []) {
-    if (isTrusted(record) && !isTrusted(state.get(NODES_INFO, id)) && !isAdmitted(id, entry, state)) {
+    if (!isTrusted(record) || isTrusted(state.get(NODES_INFO, id))) {
+      continue;
+    }
+    if (draft.has(HANDOVER_NODES, id)) {
+      draft.remove(HANDOVER_NODES, id);
+    }
+    if (!isAdmitted(id, entry, state)) {
       const what = `${NODES_INFO}[${textOf(id)}]`;
       report.difference(entry, undefined, what, "a decision of the members to trust this node", "none");
     }
   }
+  compareWrites(entry, draft, report, [HANDOVER_NODES]);
 }
 
 function isTrusted(record) {
@@ -26,7 +37,17 @@ function isTrusted(record) {
 function isAdmitted(id, entry, state) {
   const claims = jsonOf(entry.tables.get(NODES_CLAIMS)?.get(id) ?? undefined);
   const isNew = jsonOf(state.get(SERVICE_INFO, ONLY)).status === "Opening";
-  return isNew && claims?.platform === "snp" && isAllowed(claims, state);
+  return (isNew || isApproved(id, state)) && claims?.platform === "snp" && isAllowed(claims, state);
+}
+
+/**
+ * @param {string} id
+ * @param {import("./state.mjs").View} state
+ * @returns {boolean} Whether the members have approved the node together with the current service key.
+ */
+function isApproved(id, state) {
+  const key = state.get(HANDOVER_NODES, id);
+  return key !== undefined && hasContinuityLevel(state) && key === serviceKeyOf(state);
 }
 
 function isAllowed(claims, state) {

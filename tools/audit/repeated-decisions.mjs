@@ -1,8 +1,10 @@
 // @ts-nocheck
 // Open proposals that the service decides again after a change of membership, roles or constitution, without a request.
 // The transaction repeats the record of the request that caused the change. Its member may have left by then, so the
-// signature was verified at the first record.
+// signature was verified at the first record. After a restart or a restart confirmation, it repeats the latest recorded request of
+// any member.
 
+import { hasContinuityLevel } from "./continuity.mjs";
 import { certificateFor } from "./issued-certificates.mjs";
 import { COSE_HISTORY, PROPOSALS, PROPOSALS_INFO, WAITS } from "./tables.mjs";
 import { proposalInfo } from "./records.mjs";
@@ -69,7 +71,9 @@ async function decide({ entry, state, request, recorded, id }) {
     },
   });
   draft.put(COSE_HISTORY, request.memberId, recorded);
-  if (kindOf(request, id) === "repeated ballot") {
+  // The latest request can be a ballot on this very proposal. The service notes it again only if the member has repeated it.
+  const isReevaluation = hasContinuityLevel(state) && isSame(draft.writes, entry.tables);
+  if (kindOf(request, id) === "repeated ballot" && !isReevaluation) {
     noteRequest(draft, request);
   }
   const isWhole = isExplained && isSame(draft.writes, entry.tables);

@@ -6,6 +6,7 @@
 //   (as JSON.stringify shows it). A ballot that throws is no vote but a failure.
 // - A ballot that hit a limit of time or memory is marked in the record (`limited_ballots`) and never runs again.
 // - `resolve` is given the counted votes. `apply` sees the record as accepted, with votes and failures.
+// - From format level 7, `resolve` is not given the yes votes of suspended voters (resumes.mjs). `final_votes` includes them.
 // - An `apply` that fails leaves nothing but the record, in state Failed.
 // - From format level 3, the rules of custody.mjs follow `apply`, and can also make the proposal fail. So can the rules of
 //   binding.mjs, if the service key is bound.
@@ -16,6 +17,7 @@ import { carryOut } from "./effects.mjs";
 import { CONSTITUTION, MEMBERS_INFO, PROPOSALS_INFO } from "./tables.mjs";
 import { takePolicyVotes } from "./policy-votes.mjs";
 import { checkNeeded, followProposals, putProposalInfo } from "./records.mjs";
+import { suspendedVoters } from "./resumes.mjs";
 import { run } from "./script-process.mjs";
 import { ONLY, jsonOf } from "./state.mjs";
 import { isLimit, saysTheSame } from "./messages.mjs";
@@ -31,10 +33,12 @@ export async function settle({ draft, entry, proposal, request, recorded, now, n
   const script = { draft, request: { createdAt: request.createdAt, seed: Buffer.from(proposal.id, "hex") } };
   const { votes, failures } = await count({ script, proposal, recorded, note });
   const { info } = proposal;
-  const { state, asked } = await resolve({ script, proposal, votes, recorded, now, note });
+  const suspended = suspendedVoters(draft, proposal.id);
+  const counted = Object.fromEntries(Object.entries(votes).filter(([member, isYes]) => !(isYes && suspended.includes(member))));
+  const { state, asked } = await resolve({ script, proposal, votes: counted, recorded, now, note });
   info.state = state;
   // A wait that could only end in a failure does not start.
-  const wait = mayRemoveAbsentMember(draft, votes) ? asked : undefined;
+  const wait = mayRemoveAbsentMember(draft, counted) ? asked : undefined;
   followWait({ draft, id: proposal.id, state, asked: wait, createdAt: request.createdAt, now, taken });
   if (info.state !== "Open") {
     info.final_votes = votes;

@@ -2,13 +2,16 @@
 //
 // The first transaction after a restart notes the active members whose vote counts. Each signs the statement about this
 // restart; a member who becomes active again is forgotten. Until all have signed, nothing is released to clean rooms, except that
-// nobody waits for a member whom all others are removing.
+// nobody waits for a member whom all others are removing. From format level 7, the service resumes once the signers outnumber the
+// voters that are still expected and could recover it. consent.mjs checks that nothing of an absent member is released.
 
 import { isDeepStrictEqual } from "node:util";
 
+import { hasContinuityLevel } from "./continuity.mjs";
+import { isQuorum, latestEpoch } from "./custody-chain.mjs";
 import { readRequest } from "./requests.mjs";
 import { ONLY, binaryOf, byKey, jsonOf, textOf } from "./state.mjs";
-import { CHARGES, MEMBERS_ACKS, MEMBERS_INFO, RELEASES, RESUMES, RESUME_MODE, RESUME_WITNESSES } from "./tables.mjs";
+import { CHARGES, MEMBERS_ACKS, MEMBERS_INFO, PROPOSALS, RELEASES, RESUMES, RESUME_MODE, RESUME_WITNESSES } from "./tables.mjs";
 import { leavingMembers } from "./waits.mjs";
 
 export class Resumes {
@@ -53,7 +56,8 @@ export class Resumes {
     const rows = new Map(state.entries(RESUME_WITNESSES).map(([id]) => [id, null]));
     for (const [id, info] of state.entries(MEMBERS_INFO)) {
       if (decides(jsonOf(info))) {
-        rows.set(id, JSON.stringify({ counter: Number(counter) }));
+        const since = hasContinuityLevel(state) ? firstMissedRestart(state, id) : undefined;
+        rows.set(id, JSON.stringify({ counter: Number(counter), since }));
       }
     }
     return [...rows];
@@ -70,19 +74,53 @@ export class Resumes {
       differ(`${RESUME_WITNESSES}[${textOf(id)}]`, "a signature of this member", fault);
       return true;
     }
-    const isLast = counter === jsonOf(state.get(RESUME_WITNESSES, id)).counter;
+    const before = jsonOf(state.get(RESUME_WITNESSES, id));
+    const isKept = !hasContinuityLevel(state) || row === JSON.stringify({ counter, request: signed, since: before.since });
     const isStated = isDeepStrictEqual(JSON.parse(request.payload), this.#statements.get(counter));
-    return request.type === "resume" && isLast && isStated;
+    return request.type === "resume" && counter === before.counter && isKept && isStated;
   }
 }
 
 function isHeldBack(state) {
-  const missing = awaited(state);
-  if (missing.length === 0) {
-    return false;
+  const expected = expectedVoters(state);
+  if (expected.length === 0 || !hasContinuityLevel(state)) {
+    return expected.length > 0;
   }
-  const leaving = leavingMembers(state);
-  return missing.some((id) => !leaving.includes(textOf(id)));
+  const signers = state.entries(RESUME_WITNESSES).filter(([, row]) => jsonOf(row).request !== undefined);
+  const present = signers.filter(([id]) => decides(jsonOf(state.get(MEMBERS_INFO, id)))).map(([id]) => textOf(id));
+  const epoch = latestEpoch(state);
+  return present.length <= expected.length || epoch === undefined || !isQuorum(epoch, ({ member }) => present.includes(member));
+}
+
+/**
+ * @param {import("./state.mjs").View} view
+ * @returns {string[]} The voters that have not confirmed the last restart, apart from those that the others are removing.
+ */
+export function expectedVoters(view) {
+  const missing = awaited(view);
+  const leaving = missing.length === 0 ? [] : leavingMembers(view);
+  return missing.filter((id) => !leaving.includes(textOf(id)));
+}
+
+/**
+ * @param {import("./state.mjs").View} view
+ * @param {string} member
+ * @returns {number | undefined} The first of the restarts that the member has missed in a row, up to the last restart.
+ */
+export function firstMissedRestart(view, member) {
+  const { counter, request, since } = jsonOf(view.get(RESUME_WITNESSES, member)) ?? {};
+  return request === undefined ? (since ?? counter) : undefined;
+}
+
+/**
+ * A proposal that is older than a restart may have been withdrawn in a transaction that the restart has lost.
+ * @param {import("./state.mjs").View} view
+ * @param {string} proposal
+ * @returns {string[]} The members whose votes in favour do not count until they have confirmed the restart.
+ */
+export function suspendedVoters(view, proposal) {
+  const created = hasContinuityLevel(view) ? view.written(PROPOSALS, proposal) : undefined;
+  return created === undefined ? [] : awaited(view).filter((id) => created < view.written(RESUME_WITNESSES, id));
 }
 
 // The members who have not confirmed the last restart.

@@ -59,6 +59,16 @@ export function openService(binding) {
   return commit(state, entryWithEvents(state, [serviceRow(FIRST), ...settings, ...members], events, 1));
 }
 
+/**
+ * @param {number} level
+ * @param {unknown[][]} rows Written in transaction 2.
+ * @param {import("./origins.mjs").Binding} [binding]
+ * @returns {State} An open service at this format level.
+ */
+export function serviceAt(level, rows = [], binding = undefined) {
+  return commit(openService(binding), entryOf([[FORMAT, ONLY, level], ...rows], 2));
+}
+
 // Runs a check, and returns the subject and the actual value of each difference.
 export function differencesOf(check, entry, state) {
   const found = [];
@@ -66,15 +76,17 @@ export function differencesOf(check, entry, state) {
   return found.join("\n");
 }
 
-// A COSE_Sign1 message (RFC 9052) in base64.
-export function signApproval(member, approval, { signer = member, type = "service_key", at = NOW } = {}) {
+// A COSE_Sign1 message (RFC 9052) in base64. A payload that is not a buffer is signed as JSON.
+export function signApproval(member, approval, options = {}) {
+  const { signer = member, key = MEMBERS[signer].privateKey, type = "service_key", at = NOW, headers = {} } = options;
   const item = (major, content) => bytesOf([(major << 5) | 25, content.length >> 8, content.length], content);
   const time = [0x1a, at >> 24, at >> 16, at >> 8, at];
   const named = [item(3, "ccf.gov.msg.type"), item(3, type), item(3, "ccf.gov.msg.created_at"), time];
-  // A map of four headers, which starts with the algorithm EdDSA and the key ID.
-  const protectedBytes = bytesOf([0xa4, 1, 0x27, 4], item(2, member), ...named);
-  const { payload, signed } = withPayload({ protectedBytes }, JSON.stringify(approval));
-  const signature = sign(null, signed, MEMBERS[signer].privateKey);
+  const further = Object.entries(headers).map(([name, text]) => bytesOf(item(3, name), item(3, text)));
+  // A map of at least four headers, which starts with the algorithm EdDSA and the key ID.
+  const protectedBytes = bytesOf([0xa4 + further.length, 1, 0x27, 4], item(2, member), ...named, ...further);
+  const { payload, signed } = withPayload({ protectedBytes }, Buffer.isBuffer(approval) ? approval : JSON.stringify(approval));
+  const signature = sign(null, signed, key);
   return bytesOf([0xd2, 0x84], item(2, protectedBytes), [0xa0], item(2, payload), item(2, signature)).toString("base64");
 }
 

@@ -3,6 +3,11 @@
 //
 // Keys and values are binary strings, see ledger.mjs.
 
+/**
+ * @typedef {State | Draft} View
+ * @typedef {{ view: number, seqno: number, tables: Map<string, Map<string, ?string>> }} Transaction
+ */
+
 const DEEPEST = 100;
 
 export const ONLY = "\0".repeat(8);
