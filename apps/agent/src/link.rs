@@ -1,10 +1,16 @@
 //! The agent's connection to one service, and the pinned receipt for that service.
 
-use std::sync::Arc;
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    time::Duration,
+};
 
 use client::{
-    AccessWithdrawal, Answer, Body, ClientError, LiveService, PinPolicy, Profile, Profiles, Service, ServiceSource,
-    Token, pin::Pin, trust_on_first_use,
+    AccessWithdrawal, Answer, Body, ClientError, LiveService, PinPolicy, Profile, ProfileWatch, Profiles, Service,
+    ServiceSource, Token, pin::Pin, trust_on_first_use,
 };
 use http::Method;
 use serde_json::Value;
@@ -63,6 +69,8 @@ impl ServiceLink {
             owner,
             discovery,
             pinned: Mutex::default(),
+            watch: ProfileWatch::new(profiles, name)?,
+            must_reopen: AtomicBool::default(),
         });
         Ok(Self {
             live,
@@ -110,6 +118,13 @@ impl ServiceLink {
         let source = self.live.source();
         let pending = source.profiles.pending_withdrawals(&source.name).unwrap_or_default();
         withdrawals.iter().any(|withdrawal| pending.contains(withdrawal))
+    }
+
+    /// Moves to the service's successor, if there is one. Only a request sent through the link notices the new key.
+    pub(crate) async fn follow(&self) -> Result<(), Failure> {
+        self.send(Method::GET, "/node/commit", Body::Empty, None)
+            .await
+            .map(drop)
     }
 
     /// Returns the open service. Fails if the service has lost transactions that it previously reported.
@@ -185,6 +200,10 @@ impl ServiceLink {
     /// # Errors
     /// Returns 502 `ServiceRolledBack` if the service's history does not extend the pinned receipt.
     pub(crate) async fn keep_pin(&self) -> Result<(), Failure> {
+        if self.live.opened().is_some() && self.live.source().has_changed() {
+            // The old connection could store a receipt whose loss the profile has accepted.
+            self.live.service().await?;
+        }
         Ok(self.live.keep_pin().await?)
     }
 
@@ -207,7 +226,7 @@ impl ServiceLink {
     /// Returns an unauthenticated handle to the service, for when using the agent's key might need user interaction.
     /// The service need not be open and the pinned receipt is not checked, so use this only for public information.
     pub(crate) fn without_identity(&self) -> client::Result<Arc<Service>> {
-        if let Some(service) = self.live.opened() {
+        if let Some(service) = self.live.opened().filter(|_| !self.live.source().has_changed()) {
             return self.anonymous(&service);
         }
         let nobody = Profile {
@@ -243,17 +262,26 @@ struct AgentProfile {
     discovery: Option<Discovery>,
     /// The last successful check of the pinned receipt.
     pinned: Mutex<Option<PinCheck>>,
+    watch: ProfileWatch,
+    /// Whether the profile has changed since the service was opened.
+    must_reopen: AtomicBool,
 }
 
 impl ServiceSource for AgentProfile {
     type Error = ClientError;
 
     async fn open(&self, _: Option<Arc<Service>>) -> client::Result<Service> {
+        self.watch.poll(Duration::ZERO);
         let opened = self.open_pinned().await;
+        self.must_reopen.store(opened.is_err(), Relaxed);
         if let Err(why) = &opened {
             tracing::warn!(url = self.url, %why, "the service is unavailable");
         }
         opened
+    }
+
+    fn admits(&self) -> client::Result<bool> {
+        Ok(!self.has_changed())
     }
 
     async fn keep_pin(&self, service: &Service) -> client::Result<()> {
@@ -268,6 +296,17 @@ impl ServiceSource for AgentProfile {
 }
 
 impl AgentProfile {
+    /// Returns whether another command has accepted a successor, a program or a rollback since the service was opened.
+    fn has_changed(&self) -> bool {
+        if self.owner == Owner::User
+            && !self.must_reopen.load(Relaxed)
+            && self.watch.poll(ProfileWatch::INTERVAL).is_some()
+        {
+            self.must_reopen.store(true, Relaxed);
+        }
+        self.must_reopen.load(Relaxed)
+    }
+
     fn profile(&self) -> client::Result<Profile> {
         self.profiles.load(&self.name)
     }

@@ -27,6 +27,7 @@ pub fn item_page(item: &InboxItem) -> String {
         | InboxKind::TokenKeys
         | InboxKind::StrictProfile
         | InboxKind::RecoveryKey
+        | InboxKind::Upgrade
         | InboxKind::Custody => "/ui/risks".into(),
         InboxKind::Blocked => format!("/ui/contracts/{contract}"),
         InboxKind::UserDocument | InboxKind::JobRejection => format!("/ui/user-documents/{id}"),

@@ -117,7 +117,7 @@ async fn sign(restarts: &Restarts, member: &Member, service: &Service) -> client
     }))
 }
 
-/// Waits until the service has restarted and needs this member's confirmation. Polls without the member's key, because
+/// Waits until the service has a new key, or needs this member to confirm a restart. Polls without the member's key, because
 /// a hardware token may need a touch for each connection. Never returns if the service does not require members to
 /// confirm restarts.
 pub(crate) async fn wait_for_restart(restarts: &Restarts, workspace: &Workspace) {
@@ -135,8 +135,17 @@ pub(crate) async fn wait_for_restart(restarts: &Restarts, workspace: &Workspace)
             Some(false) => return std::future::pending().await,
             Some(true) => {
                 let status = async { link.without_identity()?.resume_status().await };
-                let awaited = status.await.ok().flatten().filter(|status| status.awaits(&member.id));
-                if awaited.is_some_and(|status| restarts.notice(&status.statement.nonce)) {
+                let event = match status.await {
+                    Ok(status) => status
+                        .filter(|status| status.awaits(&member.id))
+                        .map(|status| status.statement.nonce),
+                    // The check follows the service to its new key, and the replaced certificate identifies that event.
+                    Err(ClientError::ServiceChanged { .. }) => {
+                        link.profile().ok().map(|profile| profile.service_certificate)
+                    }
+                    Err(_) => None,
+                };
+                if event.is_some_and(|event| restarts.notice(&event)) {
                     return;
                 }
             }

@@ -161,6 +161,7 @@ async fn inbox(
     upstream: &Upstream,
     link: &ServiceLink,
 ) -> Result<(Arc<Service>, Vec<InboxItem>, Option<String>), Failure> {
+    link.follow().await?;
     let service = upstream.service().await?;
     let resending = service.resend_withdrawals(|withdrawal, refusal| match refusal {
         None => tracing::info!(%withdrawal, "a pending withdrawal is now in force"),

@@ -93,6 +93,7 @@ pub(crate) fn check_confirmation(base: ReplayBase<'_>, entry: &Entry<'_>) -> Res
         Witness {
             counter,
             request: Some(request),
+            ..
         },
     )) = one
     else {
@@ -130,10 +131,15 @@ fn replay_confirmation(base: ReplayBase<'_>, entry: &Entry<'_>, request: &Record
     })
 }
 
-/// Returns a difference if the members have yet to confirm the service's last restart, because no key may be released
-/// to a clean room until they have.
-pub(crate) fn early_release(base: ReplayBase<'_>) -> Option<Difference> {
-    let error = resume::check(&mut Tx::new(base.state.clone())).err()?;
+/// Returns a difference if the service has not resumed after its last restart, or a party of the contract has not
+/// confirmed it.
+pub(crate) fn early_release(base: ReplayBase<'_>, contract: &str) -> Option<Difference> {
+    let mut tx = Tx::new(base.state.clone());
+    let error = match resume::check_caller(&mut tx, "") {
+        Ok(false) => return None,
+        Ok(true) => application::terms::check_parties_present(&mut tx, contract).err()?,
+        Err(why) => why,
+    };
     Some(Difference::new(
         "key release to a clean room",
         "no key release until the members have confirmed the restart",

@@ -4,7 +4,7 @@
 //!
 //! - `nodes.info`, `nodes.endorsed_certificates` and `nodes.claims`, when a node asks to join, restarts or renews its
 //!   certificate. A node can become trusted without a decision only if its evidence satisfies the join policy and the
-//!   service is not yet open.
+//!   service is not yet open, or the members have approved it with a successor.
 //! - `jwt.public_signing_keys_metadata_v2`, when the service refreshes the keys of an issuer with `auto_refresh`.
 //! - `members.acks` and the resulting changes (see [`crate::acknowledgement`]).
 //! - Approvals of a new service key, and handovers (see [`crate::service_keys`]).
@@ -20,19 +20,21 @@ use application::{
 use bytes::Bytes;
 use governance::{
     APPLICATION, OPEN_PROPOSALS, OPEN_SUBJECTS, RECENT_PROPOSERS, RESUME_MODE,
-    join::{self, Claims, Platform},
+    join::{self, Claims},
     member_keys::{MEMBER_CERTIFICATES, MEMBER_KEYS},
     proposals::WAITS,
     recovery,
     running_time::RUNNING_TIME,
-    service::{self, ServiceStatus},
 };
 use kv::{State, Tx};
 use ledger::{entry::Entry, tables};
 use protocol::{
     consent::POLICY_VOTES,
     nodes::NodeRecord,
-    tables::{AWAITED_JOIN_POLICY, DEPARTURES, HANDOVER, KEY_APPROVALS, MEMBER_CONFIRMATIONS, ORIGINS},
+    tables::{
+        AWAITED_JOIN_POLICY, DEPARTURES, HANDOVER, HANDOVER_NODES, KEY_APPROVALS, MEMBER_CONFIRMATIONS, ORIGINS,
+        RENEWALS, RETIRED_ANCHORS,
+    },
 };
 use serde_json::Value;
 
@@ -40,14 +42,14 @@ use crate::{
     compare::{Difference, key_text},
     consent_changes, custody,
     decision::ReplayBase,
-    records::{json, table_writes, text},
+    records::{json, table_writes, text, utf8},
     resumes, statements,
 };
 
 const GOVERNANCE: &str = "public:ccf.gov.";
 /// Tables in which the service tracks proposals, signed requests and member keys. Like the governance tables, they are
 /// checked for writes that no governance decision explains.
-const PROPOSAL_RECORDS: [&str; 15] = [
+const PROPOSAL_RECORDS: [&str; 18] = [
     OPEN_PROPOSALS,
     // The service computes `OPEN_SUBJECTS` on demand for scripts and never stores it, so any write to it in the ledger
     // is forged.
@@ -65,6 +67,9 @@ const PROPOSAL_RECORDS: [&str; 15] = [
     KEY_APPROVALS,
     HANDOVER,
     AWAITED_JOIN_POLICY,
+    HANDOVER_NODES,
+    RETIRED_ANCHORS,
+    RENEWALS,
 ];
 /// Settings that never change after the first transaction.
 const SETTINGS: [&str; 2] = [APPLICATION, RESUME_MODE];
@@ -88,9 +93,8 @@ pub(crate) fn check(base: ReplayBase<'_>, entry: &Entry<'_>) -> Vec<Difference> 
     found.extend(check_running_time(base, entry));
     found.extend(statements::check(base, entry));
     found.extend(check_unapproved_software(base, entry));
-    if is_recorded {
-        found.extend(resumes::early_release(base));
-    }
+    let mut recorded = table_writes(entry, RELEASES).chain(table_writes(entry, CHARGES));
+    found.extend(recorded.find_map(|(contract, _)| resumes::early_release(base, &utf8(contract))));
     for (node, record) in table_writes(entry, tables::NODES_INFO) {
         if is_trusted(record.as_ref()) && !may_trust(base.state, entry, node) {
             let what = format!("{}[{}]", tables::NODES_INFO, key_text(node));
@@ -109,6 +113,12 @@ pub(crate) fn check(base: ReplayBase<'_>, entry: &Entry<'_>) -> Vec<Difference> 
         }
         for (key, value) in writes {
             if table == tables::JWT_PUBLIC_SIGNING_KEYS_METADATA && keeps_fixed_keys(base.state, key, value.as_ref()) {
+                continue;
+            }
+            if table == HANDOVER_NODES
+                && value.is_none()
+                && is_trusted(entry.public.get(tables::NODES_INFO, key).flatten())
+            {
                 continue;
             }
             let what = format!("{table}[{}]", key_text(key));
@@ -166,17 +176,22 @@ fn is_trusted(record: Option<&Bytes>) -> bool {
     record.is_some_and(|record| NodeRecord::new(&json(record)).is_trusted())
 }
 
-/// Returns whether a node may be trusted without a decision: either it was already trusted, or the service is not yet
-/// open and the node's evidence satisfies the join policy.
+/// Returns whether a node may be trusted without a decision: either it was already trusted, or it needs no vote and
+/// its evidence satisfies the join policy.
 fn may_trust(state: &State, entry: &Entry<'_>, node: &[u8]) -> bool {
     if is_trusted(state.get(tables::NODES_INFO, node).map(|before| &before.value)) {
         return true;
     }
+    // An approval admits a node only once.
+    if state.get(HANDOVER_NODES, node).is_some() && entry.public.get(HANDOVER_NODES, node) != Some(None) {
+        return false;
+    }
     let mut before = Tx::new(state.clone());
     let claims = entry.public.get(join::CLAIMS, node).flatten();
     let claims = claims.and_then(|claims| serde_json::from_slice::<Claims>(claims).ok());
-    service::status(&mut before) == Ok(ServiceStatus::Opening)
-        && claims.is_some_and(|claims| claims.platform != Platform::Virtual && claims.check(&mut before).is_ok())
+    claims.is_some_and(|claims| {
+        join::needs_no_vote(&mut before, &key_text(node), &claims) == Ok(true) && claims.check(&mut before).is_ok()
+    })
 }
 
 /// Returns whether the write leaves the keys of all JWT issuers without `auto_refresh` unchanged.

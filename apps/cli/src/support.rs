@@ -1,5 +1,6 @@
 //! Code that several commands share.
 
+pub(crate) mod anchor;
 pub(crate) mod dates;
 pub(crate) mod deployment_check;
 pub(crate) mod draft;

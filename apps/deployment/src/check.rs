@@ -8,6 +8,7 @@ mod entries;
 mod policy;
 mod release;
 
+use client::{custody::Custody, recovery::Anchor};
 use crypto::{Certificate, certificates_from_pem};
 use serde_json::{Map, Value};
 
@@ -58,6 +59,8 @@ pub struct Service<'a> {
     /// The URLs of the service's nodes.
     pub urls: &'a [String],
     pub certificate: &'a Certificate,
+    /// The caller's verified custody chain, with which an anchor is compared.
+    pub custody: Option<&'a Custody>,
 }
 
 /// Checks a deployment against its contract and returns the findings, most urgent first.
@@ -137,7 +140,20 @@ fn check_service(
         .and_then(|pem| certificates_from_pem(&pem).ok())
         .unwrap_or_default();
     let expected = service.certificate.id();
+    let anchor = told
+        .first()
+        .and_then(|first| Anchor::read(first, certificate.as_bytes()).transpose());
+    let anchor = anchor
+        .map(|anchor| Ok::<_, String>(anchor?.check(&service.custody.ok_or("the custody chain is not known")?.chain)?));
+    if let Some(Err(why)) = &anchor {
+        findings.wrong(place, format!("the clean rooms' anchor is invalid: {}", quote(why)));
+    }
     match told.as_slice() {
+        [told] if anchor == Some(Ok(())) && told.id() != expected => findings.open(
+            place,
+            "clean rooms start from an earlier certificate of this service. Accept that only for a deployment that you \
+             approved at the time, because an older sidecar ignores the anchor and would trust that key alone",
+        ),
         [told] if told.id() == expected => {
             findings.fits(place, "clean rooms trust this service's certificate");
         }

@@ -35,6 +35,7 @@ pub struct Plan {
     accepted_policy: Map<String, Value>,
     urls: Vec<String>,
     certificate: Certificate,
+    custody: Option<client::custody::Custody>,
 }
 
 type OpenProposal = (String, Vec<Action>);
@@ -106,6 +107,8 @@ async fn read(service: &Service, contract: &str, except: Option<&str>) -> client
         policy: policy.claims,
         urls: connection.urls().map(str::to_owned).collect(),
         certificate: connection.service().clone(),
+        // Only an anchor needs the chain, and is reported as invalid without it.
+        custody: Box::pin(service.custody()).await.ok(),
     };
     Ok((plan, open))
 }
@@ -133,6 +136,7 @@ impl Plan {
             accepted_policy: Some(&self.accepted_policy),
             service: Some(check::Service {
                 urls: &self.urls,
+                custody: self.custody.as_ref(),
                 certificate: &self.certificate,
             }),
             release,
@@ -277,6 +281,7 @@ mod tests {
             policy: policy.clone(),
             accepted_policy: policy.clone(),
             urls: vec!["https://localhost".into()],
+            custody: None,
             certificate: issue::self_signed(&key, "service", &[], validity).unwrap(),
         }
     }

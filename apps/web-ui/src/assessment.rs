@@ -349,7 +349,7 @@ fn describe_restart_mode(mode: &str) -> &'static str {
              would detect this."
         }
         "witnessed" => {
-            "The service restarts automatically, but clean rooms are blocked until every member confirms that \
+            "The service restarts automatically, but your data is withheld until you confirm that \
              nothing is missing."
         }
         "recovery" => "Restarting the service requires the members' recovery shares.",

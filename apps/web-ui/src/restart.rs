@@ -41,7 +41,7 @@ impl ApprovalPage for RestartPage {
                 "The service has restarted. Its ledger still contains everything that you have seen."
             }
             Some(RestartView { awaited: Some(_), .. }) => "The service is waiting for the other members.",
-            Some(_) => "All members have confirmed the restart.",
+            Some(_) => "The service has resumed.",
         };
         headline.to_owned()
     }

@@ -28,6 +28,8 @@ pub enum Subject {
     Result(String),
     /// The name of something that was signed under a replaced contract.
     CarryOver(CarriedKind, String),
+    /// A successor's node ID.
+    Upgrade(String),
 }
 
 /// What can be carried over to a replacement, in the order in which one depends on the other.
@@ -46,6 +48,7 @@ impl Subject {
         let id = item.id.clone();
         match item.kind {
             InboxKind::Proposal => Some(Self::Proposal(id)),
+            InboxKind::Upgrade => Some(Self::Upgrade(id)),
             InboxKind::UserDocument => Some(Self::Document(id)),
             InboxKind::Review if !item.awaits_others() => Some(Self::Result(id)),
             _ => None,
@@ -56,7 +59,7 @@ impl Subject {
     #[must_use]
     pub fn name<'a>(&'a self, contract: Option<&str>) -> &'a str {
         match self {
-            Self::Proposal(id) => id.get(..SHORT_ID_CHARS).unwrap_or(id),
+            Self::Proposal(id) | Self::Upgrade(id) => id.get(..SHORT_ID_CHARS).unwrap_or(id),
             Self::Document(id) => {
                 let rest = contract.and_then(|contract| id.strip_prefix(contract)?.strip_prefix('.'));
                 rest.filter(|rest| !rest.is_empty()).unwrap_or(id)
@@ -72,7 +75,7 @@ impl Subject {
         let name = self.name(contract);
         name == typed
             || match self {
-                Self::Proposal(id) => id == typed,
+                Self::Proposal(id) | Self::Upgrade(id) => id == typed,
                 Self::Document(id) => id == typed || starts(name, '.'),
                 Self::Result(id) => starts(id, '-'),
                 Self::CarryOver(..) => false,

@@ -62,6 +62,7 @@ pub mod join_request;
 pub mod key_services;
 pub mod log;
 pub mod owner_store;
+pub mod parties;
 mod phrase;
 pub mod pods;
 pub mod policy_change;

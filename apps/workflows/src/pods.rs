@@ -1,7 +1,8 @@
 //! Advice for a secret's owner about how Confidential Containers pods can retrieve the secret.
 
-use client::{ContractState, Service};
-use protocol::terms::TermsDocument;
+use client::Service;
+
+use crate::parties::contract_parties;
 
 /// Returns a note for a secret's owner if pods cannot retrieve the secret by name alone, because the owner is not a
 /// party to the contract. `id` is the secret's ID.
@@ -9,7 +10,7 @@ use protocol::terms::TermsDocument;
 /// Also returns `None` if the service does not respond, since the secret has already been stored.
 pub async fn note_for_pods(service: &Service, contract: &str, id: &str) -> Option<String> {
     let (owner, name) = id.split_once('_')?;
-    let parties = parties(service, contract).await.ok()?;
+    let parties = contract_parties(service, contract).await.ok()?;
     if parties.iter().any(|party| party == owner) {
         return None;
     }
@@ -25,26 +26,4 @@ pub async fn note_for_pods(service: &Service, contract: &str, id: &str) -> Optio
              they need the secret, ask a party to store it"
         )
     })
-}
-
-/// Returns the members who decide on a contract, whether or not it is accepted yet: its parties, or all voting members
-/// if it lists none.
-async fn parties(service: &Service, contract: &str) -> client::Result<Vec<String>> {
-    let now = service.contract(contract).await?;
-    let terms = if now.state == ContractState::Accepted {
-        crate::terms::in_force(&service.contract_terms(contract).await?)
-    } else {
-        let draft = service.contract_json(contract).await?;
-        draft
-            .get("terms")
-            .and_then(TermsDocument::read)
-            .unwrap_or_default()
-            .known
-    };
-    if let Some(parties) = terms.parties {
-        return Ok(parties);
-    }
-    let members = service.members().await?;
-    let deciders = members.into_iter().filter(|member| member.decides());
-    Ok(deciders.map(|member| member.id).collect())
 }

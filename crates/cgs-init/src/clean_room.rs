@@ -5,7 +5,7 @@
 use std::path::Path;
 
 use base64::prelude::*;
-use crypto::Certificate;
+use crypto::{Certificate, anchor_pem};
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
@@ -38,10 +38,11 @@ struct CleanRoomSettings {
 /// Returns the sidecar's arguments, if the service and contract on `disk` are those that `launch_host_data` binds.
 pub(crate) fn sidecar_arguments(disk: &Path, launch_host_data: [u8; 32]) -> Result<Vec<String>> {
     let room = settings::required(&disk.join("clean-room.json"), parse_settings)?;
-    let certificate = settings::required(&disk.join("service_cert.pem"), |text| {
-        Certificate::from_pem(text).map_err(|why| why.to_string())
+    let (certificate, anchor) = settings::required(&disk.join("service_cert.pem"), |text| {
+        let certificate = Certificate::from_pem(text).map_err(|why| why.to_string())?;
+        Ok((certificate, anchor_pem::find(text.as_bytes())?))
     })?;
-    let expected = host_data(&certificate, &room.contract);
+    let expected = host_data(&certificate, anchor.as_deref(), &room.contract);
     if expected != launch_host_data {
         return Err(InitError::WrongHostData {
             contract: room.contract,
@@ -51,11 +52,12 @@ pub(crate) fn sidecar_arguments(disk: &Path, launch_host_data: [u8; 32]) -> Resu
     }
     let pin = settings::optional(&disk.join("pin.json"), parse_pin)?;
     let tables = Some(disk.join("data")).filter(|directory| directory.is_dir());
+    let anchor = anchor.as_deref().map(anchor_pem::encode).unwrap_or_default();
     let options = [
         ("address", vec!["127.0.0.1".to_owned()]),
         (
             "service-cert-base64",
-            vec![BASE64_STANDARD.encode(certificate.to_pem())],
+            vec![BASE64_STANDARD.encode(certificate.to_pem() + &anchor)],
         ),
         ("contract", vec![room.contract]),
         ("endpoint", room.endpoints),

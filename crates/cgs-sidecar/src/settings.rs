@@ -7,7 +7,7 @@ use cli_support::{
     error::{CommandError, Result},
     files, key_files, usage,
 };
-use client::{NodePolicy, SignedWitnesses, pin::Pin};
+use client::{NodePolicy, SignedWitnesses, pin::Pin, recovery::Anchor};
 use crypto::{Certificate, KeyFile};
 use process::environment::variable;
 use serde::{Deserialize, Serialize};
@@ -33,7 +33,7 @@ pub(super) struct Settings {
     /// Specify the contract as an API path, such as app/contracts/ID
     #[arg(long, env = "ccrgovApiPathPrefix", value_name = "PATH")]
     api_path_prefix: Option<String>,
-    /// Service certificate, as a PEM file
+    /// Service certificate, as a PEM file. With an anchor (`cgs service certificate --anchor`), it outlives upgrades
     #[arg(long, env = "serviceCertPath", value_name = "FILE")]
     service_cert: Option<PathBuf>,
     /// Service certificate, as base64-encoded PEM
@@ -107,7 +107,11 @@ impl Settings {
         };
         let handed = self.pin()?;
         let pin = handed.as_ref().map(|handed| handed.pin.clone());
-        let mut link = Link::new(url, self.trust()?, pin)?.also_at(others)?;
+        let (trust, anchor) = self.trust()?;
+        let mut link = Link::new(url, trust, pin)?.also_at(others)?;
+        if let Some(anchor) = anchor {
+            link = link.with_anchor(anchor);
+        }
         if let Some(policy) = self.nodes() {
             link = link.requiring(policy);
         }
@@ -147,24 +151,27 @@ impl Settings {
         self.contract.as_deref()
     }
 
-    fn trust(&self) -> Result<Trust> {
+    fn trust(&self) -> Result<(Trust, Option<Anchor>)> {
         if self.strict {
             self.check_strict()?;
         }
         let certificate = match (&self.service_cert, &self.service_cert_base64) {
-            (Some(file), None) => Some(key_files::of_service(file)?),
+            (Some(file), None) => Some(key_files::of_clean_room(file)?),
             (file, Some(text)) => {
                 if let Some(file) = file {
                     tracing::warn!(file = %file.display(), "the service certificate is set twice; serviceCert takes \
                         precedence");
                 }
-                Some(parse_certificate(text)?)
+                let certificate = parse_certificate(text)?;
+                let anchor = Anchor::read(&certificate, text.as_bytes())
+                    .map_err(|why| usage!("the anchor in serviceCert is invalid: {why}"))?;
+                Some((certificate, anchor))
             }
             (None, None) => None,
         };
         match (certificate, self.discovery.read()?) {
-            (Some(certificate), None) => Ok(Trust::Certificate(certificate)),
-            (None, Some(discovery)) => Ok(Trust::Discovery(discovery)),
+            (Some((certificate, anchor)), None) => Ok((Trust::Certificate(certificate), anchor)),
+            (None, Some(discovery)) => Ok((Trust::Discovery(discovery), None)),
             (None, None) => Err(missing_setting_error(
                 "the service certificate",
                 "--service-cert (serviceCertPath, serviceCert) or --discovery-endpoint (serviceCertDiscoveryEndpoint)",
@@ -318,7 +325,7 @@ mod tests {
         let given = format!("sidecar --service-cert-base64 {}", STANDARD.encode(service.to_pem()));
         assert_eq!(
             trust(&format!("{given} --strict")).unwrap(),
-            Trust::Certificate(service)
+            (Trust::Certificate(service), None)
         );
 
         let discovery = format!(

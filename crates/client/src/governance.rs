@@ -123,12 +123,15 @@ impl Service {
         let message = self
             .connection()
             .identity()?
-            .sign_with_headers(kind, proposal, reason, service_key.as_deref(), payload)
+            .sign_with_headers(kind, proposal, reason, service_key.as_deref(), None, payload)
             .await?;
         Ok((format!("/gov/{path}?{API_VERSION}"), Body::Cose(message)))
     }
 
     pub(crate) async fn submit(&self, request: MemberRequest<'_>) -> Result<Answer> {
+        if let MemberRequest::Acknowledgement(_) = request {
+            self.approve_missed_recovery().await;
+        }
         let (path, body) = self.sign(request).await?;
         self.connection().post(&path, body).await
     }

@@ -78,6 +78,7 @@ impl IdentityKey {
                 proposal_id: None,
                 reason: None,
                 service_key: None,
+                upgrade: None,
             };
             key.sign(&header, &payload)
         };
@@ -254,6 +255,7 @@ impl Identity {
             proposal_id,
             reason: None,
             service_key: None,
+            upgrade: None,
         };
         self.key.sign(&header, payload)
     }
@@ -264,7 +266,8 @@ impl Identity {
     /// # Errors
     /// See [`Self::sign`].
     pub async fn sign_request(&self, kind: &str, proposal_id: Option<&str>, payload: &[u8]) -> Result<Vec<u8>> {
-        self.sign_with_headers(kind, proposal_id, None, None, payload).await
+        self.sign_with_headers(kind, proposal_id, None, None, None, payload)
+            .await
     }
 
     /// Decrypts an [`hpke`] message that was encrypted to this identity's key.
@@ -279,13 +282,15 @@ impl Identity {
         }
     }
 
-    /// Like [`Self::sign_request`], but also puts a vote's reason or a proposal's service in the protected header.
+    /// Like [`Self::sign_request`], but also puts a vote's reason, a proposal's service or an upgrade's terms in the
+    /// protected header.
     pub(crate) async fn sign_with_headers(
         &self,
         kind: &str,
         proposal_id: Option<&str>,
         reason: Option<&str>,
         service_key: Option<&str>,
+        upgrade: Option<&str>,
         payload: &[u8],
     ) -> Result<Vec<u8>> {
         let header = GovernanceHeader {
@@ -295,6 +300,7 @@ impl Identity {
             proposal_id,
             reason,
             service_key,
+            upgrade,
         };
         if let IdentityKey::Local(_) = self.key {
             return self.key.sign(&header, payload);
@@ -305,6 +311,7 @@ impl Identity {
         let proposal_id = proposal_id.map(str::to_owned);
         let reason = reason.map(str::to_owned);
         let service_key = service_key.map(str::to_owned);
+        let upgrade = upgrade.map(str::to_owned);
         let created_at = header.created_at;
         let payload = Zeroizing::new(payload.to_vec());
         run_blocking(move || {
@@ -319,6 +326,7 @@ impl Identity {
                     proposal_id,
                     reason,
                     service_key,
+                    upgrade: upgrade.as_deref(),
                 },
                 &payload,
             )

@@ -52,6 +52,7 @@ pub struct InboxItem {
     /// - [`InboxKind::Blocked`]: the error code that the clean rooms receive
     /// - a deposit or a profile: its name
     /// - [`InboxKind::RecoveryKey`]: the caller's member ID
+    /// - [`InboxKind::Upgrade`]: the successor's node ID
     /// - [`InboxKind::StaleKey`]: the kind of key
     /// - [`InboxKind::TokenKeys`]: the IDs of the current keys, separated by commas
     pub id: String,
@@ -157,6 +158,8 @@ pub enum InboxKind {
     RecoveryKey,
     /// An owner has rejected a job that the caller proposed.
     JobRejection,
+    /// New nodes wait for the caller's approval to take over the service.
+    Upgrade,
 }
 
 impl InboxItem {
@@ -205,6 +208,7 @@ impl InboxItem {
                 None => format!("user-document show {id}"),
             },
             InboxKind::Review | InboxKind::Result => format!("result show {contract} {id}"),
+            InboxKind::Upgrade => format!("review {}", id.get(..SHORT_ID_CHARS).unwrap_or(&id)),
             InboxKind::Resume => "member confirm-restart".into(),
             InboxKind::Certificate => "member renew".into(),
             InboxKind::ServiceCertificate => "service set certificate-validity --vote".into(),

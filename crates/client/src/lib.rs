@@ -152,7 +152,7 @@ pub use news::{News, NewsKind, NewsReader, is_comment};
 pub use node_attestation::NodePolicy;
 pub use precondition::{Precondition, with_precondition};
 pub use profile::Names;
-pub use profile::{EarlierService, Profile, Profiles};
+pub use profile::{EarlierService, Profile, ProfileChange, ProfileWatch, Profiles};
 pub use protocol::{Action, Deciders, Matter, Parties, Principal, ResultTerms};
 pub use registry::{ExposedRecord, NodeRecord, TokenIssuer, TokenIssuers, TokenKey, User};
 pub use request_filter::{RequestFilter, with_request_filter};

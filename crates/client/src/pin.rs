@@ -201,7 +201,15 @@ impl PinFile {
     /// Removes the stored pin, and the custody head that pins the same history.
     pub(crate) fn forget(&self) -> Result<()> {
         files::remove(&self.path.with_file_name(CUSTODY_HEAD_FILE))?;
-        files::remove(&self.path)
+        files::remove(&self.path)?;
+        let resets = self.resets().unwrap_or_default().wrapping_add(1);
+        files::replace(&self.path.with_extension("resets"), resets.to_string().as_bytes())
+    }
+
+    /// Returns how often the pin has been [removed](Self::forget), from which a running program learns of a rollback
+    /// that the profile has accepted.
+    pub(crate) fn resets(&self) -> Result<u64> {
+        Ok(files::read_optional_json(&self.path.with_extension("resets"), "a number")?.unwrap_or_default())
     }
 
     fn write(&self, stored: &PinFileContents) -> Result<()> {

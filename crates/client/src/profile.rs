@@ -2,8 +2,10 @@
 
 mod display_names;
 mod earlier;
+mod watch;
 
 pub use earlier::EarlierService;
+pub use watch::{ProfileChange, ProfileWatch};
 
 use std::path::{Path, PathBuf};
 

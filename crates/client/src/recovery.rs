@@ -21,6 +21,7 @@
 //! A member that accepts the loss of transactions [reports the rollback](crate::Service::report_rollback) to the
 //! service, which withholds the member's data until the member confirms its [`Permission`]s.
 
+mod anchor;
 mod earlier_keys;
 mod handover;
 mod member_history;
@@ -32,20 +33,24 @@ mod rehearsal;
 mod review;
 mod rollback;
 mod successor;
+mod upgrade;
 
 use std::collections::BTreeMap;
 
 use protocol::custody::AttestedOrigin;
 use serde::{Deserialize, Serialize};
 
+pub use anchor::{AnchoredSuccessor, anchored_successor};
 pub use opening::votes_to_reopen;
 pub(crate) use predecessor::Predecessor;
 pub use predecessor::{check_address, check_ended};
+pub use protocol::anchor::Anchor;
 pub use recovering::{Recovering, ShareReceipt};
 pub use review::{Permission, PermissionKind};
 pub use rollback::RollbackReport;
 pub(crate) use successor::successor_of_profile;
 pub use successor::{Successor, successor};
+pub use upgrade::Upgrade;
 
 pub use crate::types::Recovered;
 

@@ -1,7 +1,7 @@
 //! Witnessed restarts, which the members must confirm.
 //!
 //! A service in the `witnessed` resume mode restarts automatically, but releases nothing to clean rooms and accepts no
-//! application writes other than withdrawals until every voting member has signed the restart. Because the host could
+//! application writes other than withdrawals until enough voting members have signed the restart. Because the host could
 //! have restored an older disk or be running two copies, a member signs only if the ledger contains everything that the
 //! member saw before:
 //!
@@ -51,6 +51,9 @@ pub struct Status {
     /// them. Nothing that belongs to them is released until they sign.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub leaving: Vec<String>,
+    /// IDs of the other `awaited` members, once the service has resumed without them. Their data is withheld too.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub absent: Vec<String>,
     /// IDs of the members that have signed.
     #[serde(default)]
     pub signed: Vec<String>,
@@ -116,9 +119,11 @@ impl Status {
         self.awaited.iter().any(|awaited| awaited == member)
     }
 
-    /// Returns the IDs of the members that the service is waiting for, excluding members that are being removed.
+    /// Returns the IDs of the members that the service is waiting for before it resumes.
     pub fn waits_for(&self) -> impl Iterator<Item = &String> {
-        self.awaited.iter().filter(|member| !self.leaving.contains(member))
+        self.awaited
+            .iter()
+            .filter(|member| !self.leaving.contains(member) && !self.absent.contains(member))
     }
 }
 

@@ -35,6 +35,9 @@ pub const REASON: &str = "cgs.reason";
 /// hash of the service's public key.
 pub const SERVICE_KEY: &str = "cgs.service_key";
 
+/// The protected header that holds the terms of an upgrade, as JSON text.
+pub const UPGRADE: &str = "cgs.upgrade";
+
 /// A decoded COSE_Sign1 message. The protected header's original bytes are retained, so the signature is verified over
 /// exactly what was received.
 #[derive(Debug, Clone)]
@@ -202,6 +205,8 @@ pub struct GovernanceHeader<'a> {
     pub reason: Option<&'a str>,
     /// The only service that may accept a proposal, sent in the [`SERVICE_KEY`] header.
     pub service_key: Option<&'a str>,
+    /// The terms on which a member approves a successor, sent in the [`UPGRADE`] header.
+    pub upgrade: Option<&'a str>,
 }
 
 impl GovernanceHeader<'_> {
@@ -223,6 +228,9 @@ impl GovernanceHeader<'_> {
         }
         if let Some(digest) = self.service_key {
             header = header.text_value(SERVICE_KEY.into(), Value::from(digest));
+        }
+        if let Some(terms) = self.upgrade {
+            header = header.text_value(UPGRADE.into(), Value::from(terms));
         }
         let header = header
             .text_value("ccf.gov.msg.created_at".into(), Value::from(self.created_at))
@@ -256,6 +264,7 @@ pub fn sign_governance(
         proposal_id,
         reason: None,
         service_key: None,
+        upgrade: None,
     };
     header.sign(key.curve(), payload, |data| key.sign(data))
 }

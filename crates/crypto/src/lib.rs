@@ -39,6 +39,7 @@ macro_rules! opaque {
 mod aes;
 #[cfg(feature = "datasets")]
 pub mod age;
+pub mod anchor_pem;
 mod certificate;
 mod containers;
 pub mod cose;

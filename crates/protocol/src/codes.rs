@@ -4,6 +4,7 @@
 
 pub const ANALYSIS_ENDED: &str = "AnalysisEnded";
 pub const ANALYSIS_NEEDED: &str = "AnalysisNeeded";
+pub const ANCHOR_REFUSED: &str = "AnchorRefused";
 pub const APPROVERS_MISMATCH: &str = "ApproversMismatch";
 pub const APPROVERS_MISSING: &str = "ApproversMissing";
 pub const APPROVERS_NOT_FOUND: &str = "ApproversNotFound";

@@ -17,7 +17,9 @@ pub use confirmation::{Confirmation, MemberConfirmation, Risk};
 pub use epoch::{Epoch, Holder, recovery_key_digest};
 pub use origin::{AttestedOrigin, Binding, Origin, Program, SnpEvidence, meets_tcb};
 use serde::{Deserialize, Serialize};
-pub use stored::{CustodyTip, append, departure, entry, has_level, is_strict, origin_of, page, tip};
+pub use stored::{
+    CustodyTip, append, departure, entry, has_level, is_current_but_for_terms, is_strict, origin_of, page, tip,
+};
 
 /// The format level from which nodes keep the custody chain and enforce the rules that depend on it.
 pub const LEVEL: u64 = 3;

@@ -1,5 +1,8 @@
 //! The messages with which members approve a new service key, in a handover or a recovery (D81, D82).
 
+use std::collections::BTreeSet;
+
+use crypto::cose::{Sign1, UPGRADE};
 use kv::{State, UNIT_KEY};
 use serde::{Deserialize, Serialize};
 
@@ -26,6 +29,27 @@ pub struct KeyApproval {
     pub custody: Option<CustodyHead>,
 }
 
+/// What a member's approval of a successor also decides (D150). The terms are in a protected header, because released
+/// clients do not follow an approval whose payload has further fields.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct UpgradeTerms {
+    /// The IDs of the other waiting nodes that may join the successor without a vote.
+    pub nodes: BTreeSet<String>,
+    /// Whether the current program has a vulnerability, so that clean rooms must stop trusting its key.
+    pub retire_anchors: bool,
+}
+
+impl UpgradeTerms {
+    /// Returns the terms in a signed approval, if it has any.
+    ///
+    /// # Errors
+    /// Fails if the header is malformed.
+    pub fn of_message(message: &Sign1) -> serde_json::Result<Option<Self>> {
+        message.text_header(UPGRADE).map(serde_json::from_str).transpose()
+    }
+}
+
 /// A node that offers to take over the service.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Offer {
@@ -34,7 +58,7 @@ pub struct Offer {
     pub url: String,
 }
 
-/// An element of the response to `GET /node/handover`.
+/// A successor, and what it waits for.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WaitingSuccessor {
     pub offer: Offer,
@@ -44,10 +68,30 @@ pub struct WaitingSuccessor {
     pub obstacle: Option<String>,
 }
 
+/// An element of the response to `GET /node/handover`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ListedSuccessor {
+    #[serde(flatten)]
+    pub waiting: WaitingSuccessor,
+    /// `None` if the service ignores [`UpgradeTerms`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub upgrade: Option<UpgradeStatus>,
+}
+
+/// What the members have decided about a successor so far.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct UpgradeStatus {
+    /// Whether the join policy or a member's terms admit the successor's program. Anybody can offer another program.
+    pub is_admitted: bool,
+    /// Whether an approval retires the anchors.
+    pub retires_anchors: bool,
+}
+
 /// The response to `GET /node/handover`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Successors {
-    pub successors: Vec<WaitingSuccessor>,
+    pub successors: Vec<ListedSuccessor>,
 }
 
 /// Returns whether the service has committed its final transaction.

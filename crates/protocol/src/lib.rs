@@ -6,10 +6,12 @@
 mod acknowledgement;
 pub mod action_names;
 mod actions;
+pub mod anchor;
 mod answers;
 mod ballots;
 pub mod codes;
 pub mod consent;
+pub mod continuity;
 pub mod custody;
 mod deciders;
 mod fields;

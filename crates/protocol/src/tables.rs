@@ -122,3 +122,17 @@ pub const HANDOVER: &str = "public:cgs.handover";
 /// A recovering node's entries for the join policy, as a single list of `[table, key, value]`, until the members have
 /// approved its program.
 pub const AWAITED_JOIN_POLICY: &str = "public:cgs.awaited_join_policy";
+
+/// Maps the ID of each node that the members have approved with a successor to the ID of that successor's key, until the
+/// node joins.
+pub const HANDOVER_NODES: &str = "public:cgs.handover_nodes";
+
+/// Maps to `true` the ID of each service key whose anchors, and all earlier anchors, a member has retired in a handover.
+pub const RETIRED_ANCHORS: &str = "public:cgs.retired_anchors";
+
+/// Maps `MEMBER.FINGERPRINT` to the [`Renewal`](crate::anchor::Renewal) that this certificate's own key signed.
+pub const RENEWALS: &str = "public:cgs.renewals";
+
+pub(crate) fn format_level(tx: &mut kv::Tx) -> Option<u64> {
+    std::str::from_utf8(&tx.get(FORMAT, &kv::UNIT_KEY)?).ok()?.parse().ok()
+}

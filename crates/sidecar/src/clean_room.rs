@@ -30,7 +30,10 @@ pub struct CleanRoom {
 impl CleanRoom {
     /// Creates a clean room client that is not yet bound to a contract.
     #[must_use]
-    pub fn new(link: Link, credentials: Credentials) -> Self {
+    pub fn new(link: Link, mut credentials: Credentials) -> Self {
+        if let Some(anchor) = link.anchor() {
+            credentials.declare(anchor);
+        }
         Self {
             link: Arc::new(link.for_credentials(&credentials)),
             credentials: Arc::new(credentials),

@@ -29,6 +29,8 @@ pub struct Credentials {
     authentication: Authentication,
     /// Whether a TEE attests the key, so that the clean room must protect it from the host.
     pub(crate) is_attested: bool,
+    /// Whether the evidence comes from a file, and so cannot bind anything new.
+    is_recorded: bool,
     /// Paths of the statements that the software's publisher has signed.
     software_statements: Vec<PathBuf>,
     /// The rules for connecting to the addresses in grants, which depend on whether hardware supplies the evidence.
@@ -54,7 +56,10 @@ impl Credentials {
     pub fn canned(file: &Path) -> Result<Self> {
         let canned = Canned::read(file)?;
         let key = CleanRoomKey::new(canned.public_key_pem().to_owned(), canned.private_key_pem().clone())?;
-        Ok(Self::from_key_and_source(key, canned).without_hardware())
+        Ok(Self {
+            is_recorded: true,
+            ..Self::from_key_and_source(key, canned).without_hardware()
+        })
     }
 
     /// Generates a new key, for which the operator of a trusted host vouches with the private key in `key_file`. No
@@ -94,6 +99,13 @@ impl Credentials {
         Ok(Self::from_key_and_source(CleanRoomKey::generate()?, source))
     }
 
+    /// Puts the anchor's declaration before the public key, so that all evidence binds it.
+    pub(crate) fn declare(&mut self, anchor: &client::recovery::Anchor) {
+        if !self.is_recorded && matches!(self.authentication, Authentication::Evidence(_)) {
+            self.key.public_pem.insert_str(0, &anchor.declaration());
+        }
+    }
+
     fn from_key_and_source(key: CleanRoomKey, source: impl Source + 'static) -> Self {
         Self::new(key, Authentication::Evidence(CachedEvidence::new(source)))
     }
@@ -103,6 +115,7 @@ impl Credentials {
             key,
             is_attested: matches!(authentication, Authentication::Evidence(_)),
             authentication,
+            is_recorded: false,
             software_statements: Vec::new(),
             network: Network::for_clean_room(false),
             unopened_grants: UnopenedGrants::default(),

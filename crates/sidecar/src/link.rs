@@ -5,6 +5,7 @@
 
 mod custody;
 mod identity;
+mod profile;
 
 use std::{
     sync::{
@@ -15,8 +16,10 @@ use std::{
 };
 
 use client::{
-    Answer, Body, ClientError, Connection, LiveService, Names, NodePolicy, Service, ServiceError, ServiceSource,
+    Answer, Body, ClientError, Connection, LiveService, Names, NodePolicy, ProfileWatch, Service, ServiceError,
+    ServiceSource,
     pin::{Fork, Pin},
+    recovery::Anchor,
     with_custody_head,
 };
 use crypto::Certificate;
@@ -27,7 +30,7 @@ use tokio::sync::Notify;
 
 use crate::{Credentials, Discovery, Result, Secret, SidecarError};
 use custody::{Continuity, KnownChain};
-use identity::{KnownIdentity, TrustAnchor};
+use identity::KnownIdentity;
 
 /// Maximum duration of one attempt to connect to the service or check its history.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -94,7 +97,8 @@ impl Link {
             url: url.to_owned(),
             others: Vec::new(),
             trust,
-            nodes: None,
+            anchor: None,
+            profile: None,
             is_attested: true,
             state,
             chain: KnownChain::default(),
@@ -106,11 +110,8 @@ impl Link {
     /// Requires each node to present attestation evidence that satisfies `policy` before any request is sent to it.
     #[must_use]
     pub fn requiring(self, policy: NodePolicy) -> Self {
-        let live = LiveService::new(PinnedSource {
-            nodes: Some(policy),
-            ..self.live.into_source()
-        });
-        Self { live }
+        self.source().state().nodes = Some(policy);
+        self
     }
 
     /// Selects the rules for following a successor, which are stricter in a TEE.
@@ -193,6 +194,8 @@ impl Link {
 
     /// Returns the latest pinned receipt, without contacting the service.
     pub(crate) fn last_pin(&self) -> Option<Pin> {
+        // The caller must not store a receipt whose loss the profile has just accepted.
+        self.source().follow_profile(Duration::ZERO);
         self.source().state().pin.clone()
     }
 
@@ -237,6 +240,10 @@ impl Link {
             let is_unprocessed = refusal.as_ref().and_then(ClientError::code) == Some(CUSTODY_CHANGED);
             if refusal.is_some() && !is_unprocessed {
                 return Ok(answer);
+            }
+            if is_unprocessed && !self.source().chain.contains(known) {
+                // The request has led to a recovered service, which need not have the head that it expected.
+                continue;
             }
             let continuity = match self.check_custody(known, reported).await {
                 Err(SidecarError::Service(
@@ -346,9 +353,9 @@ impl Link {
     async fn unconfirmed_members(&self) -> Option<String> {
         let service = self.live.service().await.ok()?;
         let (status, members) = tokio::join!(service.resume_status(), service.members());
-        let awaited = status.ok()??.awaited;
+        let status = status.ok()??;
         let names = Names::new(&members.ok()?);
-        let awaited: Vec<&str> = awaited.iter().map(|id| names.of(id)).collect();
+        let awaited: Vec<&str> = status.awaited.iter().map(|id| names.of(id)).collect();
         (!awaited.is_empty()).then(|| awaited.join(", "))
     }
 }
@@ -361,7 +368,8 @@ struct PinnedSource {
     url: String,
     others: Vec<String>,
     trust: Trust,
-    nodes: Option<NodePolicy>,
+    anchor: Option<Anchor>,
+    profile: Option<ProfileWatch>,
     is_attested: bool,
     state: Mutex<SourceState>,
     chain: KnownChain,
@@ -371,6 +379,13 @@ struct PinnedSource {
 #[derive(Debug, Default)]
 struct SourceState {
     identity: KnownIdentity,
+    nodes: Option<NodePolicy>,
+    /// Whether the profile has changed since the service was opened.
+    must_reopen: bool,
+    /// Whether the open connection has seen transactions whose loss has since been accepted.
+    is_history_obsolete: bool,
+    /// Counts the changes of the profile and the history, so that a check that began before one has no effect.
+    generation: u64,
     /// The node URLs that the service published when it was last opened, or the URLs inherited from a previous clean
     /// room.
     addresses: Vec<String>,
@@ -396,9 +411,9 @@ impl ServiceSource for PinnedSource {
             self.state().addresses = earlier.connection().published();
         }
         let opening = async {
-            match self.open_with(self.anchor().await?, earlier.as_deref()).await {
+            match self.open_trusted(earlier.as_deref()).await {
                 Err(SidecarError::Service(ClientError::ServiceChanged { .. })) if self.mark_outdated() => {
-                    self.open_with(self.anchor().await?, earlier.as_deref()).await
+                    self.open_trusted(earlier.as_deref()).await
                 }
                 opened => opened,
             }
@@ -407,10 +422,13 @@ impl ServiceSource for PinnedSource {
     }
 
     async fn keep_pin(&self, service: &Service) -> Result<()> {
+        let generation = self.state().generation;
         let pin = self.state().pin.clone();
-        let newer = self.remember_fork(newer_pin(service, pin.as_ref()).await)?;
+        let newer = newer_pin(service, pin.as_ref()).await;
+        let newer = self.remember_fork(self.unless_changed(generation, newer))?;
         self.renew_identity(service).await;
         let mut state = self.state();
+        let newer = newer.filter(|_| state.generation == generation && !state.is_history_obsolete);
         // Replace the pinned receipt only with a later receipt, since another task may have advanced it in the
         // meantime.
         if let Some(pin) = newer.filter(|pin| pin.tx_id() > state.pin.as_ref().and_then(Pin::tx_id)) {
@@ -435,12 +453,14 @@ impl ServiceSource for PinnedSource {
     /// The transactions are checked again after a delay. If a conflicting receipt proves a fork, however, no more
     /// requests are sent until the process is restarted without the pinned receipt.
     fn admits(&self) -> Result<bool> {
-        match &self.state().refusal {
+        self.follow_profile(ProfileWatch::INTERVAL);
+        let state = self.state();
+        match &state.refusal {
             Some(refusal) if refusal.is_in_effect() => Err(ClientError::Forked {
                 fork: refusal.fork().clone(),
             }
             .into()),
-            refusal => Ok(refusal.is_none()),
+            refusal => Ok(refusal.is_none() && !state.must_reopen),
         }
     }
 
@@ -458,10 +478,14 @@ impl PinnedSource {
         tokio::time::timeout(ATTEMPT_TIMEOUT, attempt).await.map_err(late)?
     }
 
-    async fn open_with(&self, anchor: TrustAnchor, earlier: Option<&Service>) -> Result<Service> {
-        let moved_to = anchor.moved_to.clone().or_else(|| self.state().identity.moved_to());
-        let mut connection = Connection::new(&self.url, anchor.certificate.clone(), None)?
-            .requiring_if_given(self.nodes.as_ref())?
+    async fn open_trusted(&self, earlier: Option<&Service>) -> Result<Service> {
+        let generation = self.state().generation;
+        let trusted = self.identity_to_trust().await?;
+        let recovered = trusted.recovered.clone();
+        let earlier = earlier.filter(|_| recovered.is_none() && !self.state().is_history_obsolete);
+        let moved_to = trusted.moved_to.clone().or_else(|| self.state().identity.moved_to());
+        let mut connection = Connection::new(&self.url, trusted.certificate.clone(), None)?
+            .requiring_if_given(self.nodes().as_ref())?
             .also_at(moved_to.iter().chain(&self.others))?;
         connection = match earlier {
             Some(earlier) => connection.continuing(earlier.connection()),
@@ -476,16 +500,50 @@ impl PinnedSource {
         };
         let service = Service::without_pin(connection).with_max_lag(max_lag);
         let pin = self.state().pin.clone();
-        if let Some(pin) = pin {
-            self.remember_fork(service.check_pin(&pin).await)?;
-        }
-        self.remember_fork(service.check_seen().await)?;
+        let pin = pin.filter(|pin| !recovered.as_ref().is_some_and(|found| found.supersedes(pin)));
+        let checked = async {
+            if let Some(pin) = &pin {
+                service.check_pin(pin).await?;
+            }
+            service.check_seen().await
+        };
+        self.remember_fork(self.unless_changed(generation, checked.await))?;
         let mut state = self.state();
+        if recovered.is_some() {
+            self.restart_history(&mut state, pin);
+        }
+        state.must_reopen = false;
+        state.is_history_obsolete = false;
         if state.refusal.take().is_some() {
             tracing::info!("the service's history matches the pinned receipt again; resuming requests");
         }
-        state.identity.confirm(anchor);
+        state.identity.confirm(trusted);
         Ok(service.with_max_lag(MAX_LAG))
+    }
+
+    fn nodes(&self) -> Option<NodePolicy> {
+        self.state().nodes.clone()
+    }
+
+    /// Forgets all that the clean room has seen, apart from its anchor and `pin`.
+    fn restart_history(&self, state: &mut SourceState, pin: Option<Pin>) {
+        self.chain.restart(self.anchor.as_ref().map(Anchor::custody));
+        state.pin = pin;
+        state.refusal = None;
+        state.is_history_obsolete = true;
+        state.generation += 1;
+    }
+
+    /// Discards the outcome of a check that began in an earlier `generation`.
+    fn unless_changed<T>(&self, generation: u64, outcome: client::Result<T>) -> client::Result<T> {
+        if self.state().generation == generation {
+            return outcome;
+        }
+        let why = "the trusted service changed during the request".into();
+        Err(ClientError::Unreachable {
+            url: self.url.clone(),
+            why,
+        })
     }
 
     /// If `outcome` reports a fork, records it so that later requests fail with the same error.

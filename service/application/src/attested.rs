@@ -20,6 +20,7 @@
 //! not read any private table. Unwrapped responses carry only acknowledgements and public data.
 
 pub(crate) mod admission;
+mod anchors;
 pub mod bodies;
 mod caches;
 pub(crate) mod delegation;

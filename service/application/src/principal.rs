@@ -53,6 +53,11 @@ pub(crate) fn is_voting_member(tx: &mut Tx, member: &str) -> Result<bool> {
     Ok(info.is_some_and(|info| MemberRecord::new(&info).member_data.is_none_or(protocol::is_counted)))
 }
 
+pub(crate) fn is_active_voting_member(tx: &mut Tx, member: &str) -> Result<bool> {
+    let info = records::get(tx, MEMBERS_INFO, member.as_bytes())?.unwrap_or_default();
+    Ok(MemberRecord::new(&info).is_active() && is_voting_member(tx, member)?)
+}
+
 /// Returns the ID of a secret's owner, which never contains an underscore.
 pub(crate) fn owner_of(id: &str) -> &str {
     SecretId::parse(id).map_or(id, |id| id.owner)

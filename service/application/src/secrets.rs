@@ -403,6 +403,9 @@ pub(crate) fn find(tx: &mut Tx, request: &AdmittedRequest, id: &str) -> Result<(
     if let Some(why) = tie::obstacle(tx, release)? {
         return Err(why);
     }
+    if let Some(signers) = request.anchor_signers() {
+        signers.check_secret(id, &[CLEAN_ROOM, TRUSTED_HOST])?;
+    }
     if request.trusted_host_operator().is_some() && !Attributes::of(&record).allows_trusted_host {
         return Err(trusted_host::not_allowed(format!(
             "The owner of secret '{id}' has not allowed its release to a trusted host, where no hardware protects the \
@@ -449,8 +452,8 @@ pub(crate) fn allows_trusted_host(tx: &mut Tx, contract: &str, id: &str) -> Resu
     Ok(locate(tx, contract, id)?.map(|(_, record)| Attributes::of(&record).allows_trusted_host))
 }
 
-/// Returns the error that blocks a secret's release if its owner is being removed and has not confirmed the last
-/// restart, or `None` if nothing blocks it.
+/// Returns the error that blocks a secret's release if its owner has not confirmed the last restart or
+/// recovery, or `None` if nothing blocks it.
 ///
 /// # Errors
 /// 500 if a record is invalid.

@@ -47,7 +47,7 @@ pub(crate) use drafts::{check_author, non_empty_terms, not_party};
 pub use drafts::{check_features, check_proposal};
 pub(crate) use owners::Owners;
 pub(crate) use release_blockers::awaiting as awaiting_confirmation;
-pub use release_blockers::{CONFIRMATIONS, RECOVERIES};
+pub use release_blockers::{CONFIRMATIONS, RECOVERIES, check_parties_present};
 pub use spending::RemainingBudget;
 pub(crate) use spending::low as low_budgets;
 

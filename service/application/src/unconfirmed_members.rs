@@ -1,20 +1,21 @@
 //! Withholds the data of members that have not confirmed that none of their requests were lost. This applies to members
-//! that all others are removing because their keys are lost (D43), members that were absent when a recovered service
-//! was opened (D46), and members that have accepted a rollback (D57).
+//! that were absent when the service resumed after a restart (D43, D148) or was opened after a recovery (D46), and to
+//! members that have accepted a rollback (D57).
 //!
-//! After a restart, the service waits for every voting member except these to confirm that nothing is missing. The host
-//! could therefore have rolled back such a member's latest requests, such as a withdrawal of consent or the deletion of
-//! a secret. Nothing that belongs to the member is released until it has confirmed the restart itself or has left.
+//! The host could have rolled back such a member's latest requests, such as a withdrawal of consent or the deletion of
+//! a secret. Nothing that belongs to the member is released until it has confirmed the service's state or has left.
 
 use handler::{ApiError, Result};
 use kv::Tx;
-use protocol::{codes, tables::ACCEPTED_ROLLBACKS};
+use protocol::{codes, continuity, tables::ACCEPTED_ROLLBACKS};
 use serde_json::Value;
 
 use crate::{
+    principal::is_active_voting_member,
     proposals,
     records::{
-        self, MEMBERS_INFO, RESUME_WITNESSES, UNCONFIRMED_RECOVERY, WAITING_DECISIONS, WaitRecord, WitnessRecord,
+        self, ACCEPTED_CONTRACTS, MEMBERS_INFO, RESTARTS, RESUME_WITNESSES, UNCONFIRMED_RECOVERY, WAITING_DECISIONS,
+        WaitRecord, WitnessRecord,
     },
 };
 
@@ -81,18 +82,91 @@ pub(crate) fn obstacle(tx: &mut Tx, what: &str, belongs_to: impl Fn(&str) -> boo
         );
         return Ok(Some(ApiError::new(503, codes::RECOVERY_NOT_CONFIRMED, message)));
     }
-    for (_, wait) in pending_removals(tx)? {
-        for member in removed_members(&wait).filter(|member| belongs_to(member)) {
-            let row = records::get(tx, RESUME_WITNESSES, member.as_bytes())?;
-            if row.is_some_and(|row| !WitnessRecord::new(&row).has_confirmed()) {
-                let message = format!(
-                    "Member m[{member}] has not confirmed the last service restart and is being removed by all other \
-                     members. {what} is blocked until that member confirms the restart by running `cgs member \
-                     confirm-restart`."
-                );
-                return Ok(Some(ApiError::new(503, codes::SERVICE_RESUMING, message)));
-            }
+    restart_obstacle(tx, what, belongs_to)
+}
+
+/// The part of [`obstacle`] that concerns a restart.
+pub(crate) fn restart_obstacle(tx: &mut Tx, what: &str, belongs_to: impl Fn(&str) -> bool) -> Result<Option<ApiError>> {
+    let absent = absent_since_restart(tx)?
+        .into_iter()
+        .find(|(member, _)| belongs_to(member));
+    Ok(absent.map(|(member, _)| not_confirmed(&member, what)))
+}
+
+/// Refuses an ID token for a contract that was accepted after a restart which a member has not confirmed. On an
+/// old disk, the others could have reused the ID of a contract that the member's own services trust.
+///
+/// # Errors
+/// 503 `ServiceResuming`, or 500 if a record is invalid.
+pub(crate) fn check_contract_identity(tx: &mut Tx, contract: &str) -> Result {
+    for (member, restart) in absent_since_restart(tx)? {
+        if continuity::has_level(tx)
+            && tx.written(ACCEPTED_CONTRACTS, contract.as_bytes()) > tx.written(RESTARTS, restart.as_bytes())
+        {
+            let what = format!("Contract '{contract}' is newer than the restart, so each ID token in its name");
+            return Err(not_confirmed(&member, &what));
         }
     }
-    Ok(None)
+    Ok(())
+}
+
+/// Returns each voting member that has not confirmed the last restart, with the first restart that it has missed.
+fn absent_since_restart(tx: &mut Tx) -> Result<Vec<(String, String)>> {
+    let mut absent = Vec::new();
+    for (member, row) in tx.entries(RESUME_WITNESSES) {
+        let (member, row) = (records::lossy(&member), records::parse(RESUME_WITNESSES, &row)?);
+        let row = WitnessRecord::new(&row);
+        if !row.has_confirmed() && is_active_voting_member(tx, &member)? {
+            absent.push((
+                member,
+                row.since.or(row.counter).map(Value::to_string).unwrap_or_default(),
+            ));
+        }
+    }
+    Ok(absent)
+}
+
+fn not_confirmed(member: &str, what: &str) -> ApiError {
+    let message = format!(
+        "Member m[{member}] has not confirmed the last service restart. {what} is blocked until that member confirms \
+         the restart by running `cgs member confirm-restart`."
+    );
+    ApiError::new(503, codes::SERVICE_RESUMING, message)
+}
+
+#[cfg(test)]
+mod tests {
+    use kv::{State, TxId, UNIT_KEY, WriteSet};
+
+    use super::*;
+
+    #[test]
+    fn d148_contract_from_after_the_first_missed_restart_gets_no_id_token() {
+        let mut state = State::default();
+        for (seqno, (table, key, value)) in (1..).zip([
+            (protocol::tables::FORMAT, &UNIT_KEY[..], "7"),
+            (MEMBERS_INFO, b"absent", r#"{"status":"Active"}"#),
+            (ACCEPTED_CONTRACTS, b"before", "{}"),
+            (RESTARTS, b"1", "{}"),
+            (ACCEPTED_CONTRACTS, b"between", "{}"),
+            (RESTARTS, b"2", "{}"),
+        ]) {
+            let mut writes = WriteSet::default();
+            writes.put(table, key.to_vec(), value);
+            state.apply(TxId::new(2, seqno), &writes);
+        }
+        for (row, expected) in [
+            (r#"{"counter":2}"#, [true, true]),
+            (r#"{"counter":2,"since":1}"#, [true, false]),
+            (r#"{"counter":2,"request":"AA==","since":1}"#, [true, true]),
+        ] {
+            let mut tx = Tx::new(state.clone());
+            tx.put(RESUME_WITNESSES, "absent", row);
+            assert_eq!(
+                ["before", "between"].map(|id| check_contract_identity(&mut tx, id).is_ok()),
+                expected,
+                "{row}"
+            );
+        }
+    }
 }

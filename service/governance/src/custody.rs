@@ -239,7 +239,7 @@ fn current_epoch(tx: &mut Tx) -> Result<Epoch> {
     })
 }
 
-fn latest_epoch(tx: &mut Tx) -> Result<Option<Epoch>> {
+pub(crate) fn latest_epoch(tx: &mut Tx) -> Result<Option<Epoch>> {
     let Some(number) = custody::tip(tx)?.epoch else {
         return Ok(None);
     };

@@ -3,12 +3,14 @@
 //! Every voting member [approves](approve) the successor's origin. The successor then copies the ledger, asks for the
 //! [final transaction](conclude), receives the ledger secret and continues as a [recovery] does.
 
+mod terms;
+
 use handler::{ApiError, Output};
 use kv::{Tx, UNIT_KEY};
 use protocol::{
-    REHEARSAL_DAYS, codes,
+    REHEARSAL_DAYS, codes, continuity,
     custody::{self, Origin},
-    handover::{KeyApproval, LEVEL, Offer},
+    handover::{LEVEL, Offer, UpgradeStatus},
     tables::{FORMAT, HANDOVER, OPEN_PROPOSALS},
 };
 
@@ -16,13 +18,18 @@ use crate::{
     Result, binding,
     custody::{find_duplicate_key, record_handover},
     envelope::SignedRequest,
-    key_approvals, recovery, resume,
+    key_approvals::{self, Approval},
+    recovery, resume,
     service::{self, ServiceStatus},
     stored,
 };
+pub use terms::approved_key_of;
 
 /// Maximum number of open proposals that a refusal lists.
 const MAX_LISTED: usize = 8;
+
+const NOT_REHEARSED: &str = "too few members have recently shown that they can decrypt their recovery shares. Each share \
+     holder must first run `cgs member rehearse` in its own profile";
 
 /// Handles `POST /gov/recovery/members/{memberId}:approve`, in which a voting member approves the key of a successor or
 /// of the latest recovery.
@@ -32,23 +39,21 @@ const MAX_LISTED: usize = 8;
 pub fn approve(tx: &mut Tx, signed: &SignedRequest, member_id: &str) -> Result<Output, ApiError> {
     signed.check_signer(member_id)?;
     let approval = key_approvals::parse(tx, signed)?;
-    if !approval.origin.is_handover() {
+    if !approval.key.origin.is_handover() {
         return recovery::approve_key(tx, signed, &approval);
     }
-    if let Some(why) = obstacle(tx, &approval.origin)? {
+    if let Some(why) = approval_obstacle(tx, &approval.key.origin)? {
         return Err(refused(&why));
     }
-    if approval.custody != Some(custody::tip(tx).map_err(ApiError::internal)?.head) {
+    // A copy that has since had an election of its own must not be able to use the approval.
+    if approval.key.custody != Some(custody::tip(tx).map_err(ApiError::internal)?.head) {
         return Err(refused(
             "it has restarted, or its primary or members have changed. Approve the successor again",
         ));
     }
-    // If the successor fails after the final transaction, only the shares can restore the service.
-    if recovery::shares_rehearsed_since(tx)? < Some(signed.created_at - REHEARSAL_DAYS * 86_400) {
-        return Err(refused(
-            "too few members have recently shown that they can decrypt their recovery shares. Each share holder must \
-             first run `cgs member rehearse` in its own profile",
-        ));
+    // Members that approve with terms each run their drill at the same time, so `obstacle` counts the drills afterwards.
+    if approval.terms.is_none() && !has_rehearsed(tx, signed.created_at)? {
+        return Err(refused(NOT_REHEARSED));
     }
     let number = service::record(tx)?.recovery_count + 1;
     key_approvals::store(tx, number, signed, &approval)
@@ -59,6 +64,26 @@ pub fn approve(tx: &mut Tx, signed: &SignedRequest, member_id: &str) -> Result<O
 /// # Errors
 /// Fails if a record is invalid.
 pub fn obstacle(tx: &mut Tx, successor: &Origin) -> Result<Option<String>> {
+    if let Some(why) = approval_obstacle(tx, successor)? {
+        return Ok(Some(why));
+    }
+    let Tally { given, awaited } = tally(tx, successor)?;
+    // The earliest date counts, so that one member's wrong clock cannot make the drills look old.
+    let first = given
+        .iter()
+        .map(|approval| approval.created_at)
+        .min()
+        .unwrap_or_default();
+    let is_due = awaited.is_empty() && given.iter().any(|approval| approval.terms.is_some());
+    Ok((is_due && !has_rehearsed(tx, first)?).then(|| NOT_REHEARSED.into()))
+}
+
+/// If the successor fails after the final transaction, only the shares can restore the service.
+fn has_rehearsed(tx: &mut Tx, at: i64) -> Result<bool> {
+    Ok(recovery::shares_rehearsed_since(tx)? >= Some(at - REHEARSAL_DAYS * 86_400))
+}
+
+fn approval_obstacle(tx: &mut Tx, successor: &Origin) -> Result<Option<String>> {
     let is_bound = binding::is_bound(tx)?;
     let why = if !successor.is_handover() || successor.previous_key != Some(binding::current_key(tx)?) {
         "the successor's key was not generated for this service".into()
@@ -91,12 +116,32 @@ pub fn obstacle(tx: &mut Tx, successor: &Origin) -> Result<Option<String>> {
 /// # Errors
 /// Fails if a record is invalid.
 pub fn awaited(tx: &mut Tx, successor: &Origin) -> Result<Vec<String>> {
-    let expected = Some(KeyApproval {
-        origin: successor.clone(),
-        custody: Some(custody::tip(tx)?.head),
-    });
-    let missing = approvals(tx)?.into_iter().filter(|(_, approval)| *approval != expected);
-    Ok(missing.map(|(id, _)| id).collect())
+    Ok(tally(tx, successor)?.awaited)
+}
+
+/// Returns the state of an upgrade to `successor`, or `None` if the service takes no terms. `meets_join_policy` says
+/// whether the successor could join without them.
+///
+/// # Errors
+/// Fails if a record is invalid.
+pub fn upgrade_status(tx: &mut Tx, successor: &Origin, meets_join_policy: bool) -> Result<Option<UpgradeStatus>> {
+    if !key_approvals::takes_terms(tx)? {
+        return Ok(None);
+    }
+    let given = tally(tx, successor)?.given;
+    Ok(Some(UpgradeStatus {
+        is_admitted: meets_join_policy || given.iter().any(|approval| approval.terms.is_some()),
+        retires_anchors: is_retiring(tx)?,
+    }))
+}
+
+/// Returns whether a voter's latest approval reports a vulnerability. The report concerns the current key, so it is still
+/// shown after that approval has lapsed.
+fn is_retiring(tx: &mut Tx) -> Result<bool> {
+    Ok(approvals(tx)?
+        .iter()
+        .filter_map(|(_, approval)| approval.as_ref())
+        .any(Approval::retires_anchors))
 }
 
 /// Returns the successor that every voting member has approved, or to which the service has handed over.
@@ -110,7 +155,9 @@ pub fn approved(tx: &mut Tx) -> Result<Option<Origin>> {
     let Some((_, Some(approval))) = approvals(tx)?.pop() else {
         return Ok(None);
     };
-    Ok(awaited(tx, &approval.origin)?.is_empty().then_some(approval.origin))
+    Ok(awaited(tx, &approval.key.origin)?
+        .is_empty()
+        .then_some(approval.key.origin))
 }
 
 /// Writes the service's final transaction. The caller must have verified the offer's evidence, and must close the ledger
@@ -126,6 +173,8 @@ pub fn conclude(tx: &mut Tx, offer: &Offer) -> Result<(), ApiError> {
     if tx.has(HANDOVER, &UNIT_KEY) || approved(tx)?.as_ref() != Some(origin) {
         return Err(refused("not every voting member has approved the successor"));
     }
+    let given = tally(tx, origin)?.given;
+    terms::apply(tx, origin, &given)?;
     stored::put_single(tx, HANDOVER, offer);
     Ok(record_handover(tx, &origin.service_key)?)
 }
@@ -148,7 +197,31 @@ pub fn refused(why: &str) -> ApiError {
     )
 }
 
-fn approvals(tx: &mut Tx) -> Result<Vec<(String, Option<KeyApproval>)>> {
+/// The voting members' valid approvals of one successor, and the IDs of the other voting members.
+#[derive(Default)]
+struct Tally {
+    given: Vec<Approval>,
+    awaited: Vec<String>,
+}
+
+fn tally(tx: &mut Tx, successor: &Origin) -> Result<Tally> {
+    let mut tally = Tally::default();
+    for (member, approval) in approvals(tx)? {
+        match approval.filter(|approval| approval.key.origin == *successor) {
+            Some(approval) if is_current(tx, &approval)? => tally.given.push(approval),
+            _ => tally.awaited.push(member),
+        }
+    }
+    Ok(tally)
+}
+
+/// Returns whether a stored approval still holds. It survives elections, but no restart or change of the members.
+fn is_current(tx: &mut Tx, approval: &Approval) -> Result<bool> {
+    let head = approval.key.custody.unwrap_or_default();
+    Ok(head == custody::tip(tx)?.head || (continuity::has_level(tx) && custody::is_current_but_for_terms(tx, head)?))
+}
+
+fn approvals(tx: &mut Tx) -> Result<Vec<(String, Option<Approval>)>> {
     let number = service::record(tx)?.recovery_count + 1;
     key_approvals::of_voters(tx, number)
 }

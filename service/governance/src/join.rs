@@ -19,11 +19,12 @@ use ledger::tables;
 use protocol::{
     codes,
     nodes::{NodeRecord, NodeStatus},
+    tables::HANDOVER_NODES,
 };
 use serde_json::{Value, json};
 
 use crate::{
-    Issuer, nodes,
+    Issuer, binding, handover, nodes,
     service::{self, ServiceStatus},
     stored,
 };
@@ -84,7 +85,7 @@ pub fn join(tx: &mut Tx, request: &JoinRequest, host: &JoinResponder<'_>) -> Res
         .check(tx)
         .map_err(|why| ApiError::new(401, codes::INVALID_QUOTE, why))?;
     let signing_request = check_signing_request(&request.info, &request.key)?;
-    let is_trusted = service.status == ServiceStatus::Opening && request.claims.platform != Platform::Virtual;
+    let is_trusted = needs_no_vote(tx, &id, &request.claims)?;
     let status = if is_trusted {
         NodeStatus::Trusted
     } else {
@@ -96,6 +97,9 @@ pub fn join(tx: &mut Tx, request: &JoinRequest, host: &JoinResponder<'_>) -> Res
         .ok_or_else(|| ApiError::internal("the node record is not a JSON object"))?;
     members.insert("status".into(), json!(status.name()));
     if is_trusted {
+        if tx.has(HANDOVER_NODES, id.as_bytes()) {
+            tx.remove(HANDOVER_NODES, id.clone());
+        }
         members.insert("ledger_secret_seqno".into(), host.secret_version.into());
         let service = Certificate::from_pem(&service.cert).map_err(ApiError::internal)?;
         let certificate = host
@@ -111,6 +115,19 @@ pub fn join(tx: &mut Tx, request: &JoinRequest, host: &JoinResponder<'_>) -> Res
     tx.put(CLAIMS, id, json!(request.claims).to_string());
     record_encryption_key(tx, host)?;
     Ok(status)
+}
+
+/// Returns whether a node that meets the join policy is trusted at once: the service has never been open, or the members
+/// have approved the node together with the current key.
+///
+/// # Errors
+/// Returns 500 if a record is invalid.
+pub fn needs_no_vote(tx: &mut Tx, node_id: &str, claims: &Claims) -> Result<bool> {
+    let is_approved = match handover::approved_key_of(tx, node_id) {
+        Some(key) => key == binding::current_key(tx)?,
+        None => false,
+    };
+    Ok(claims.platform != Platform::Virtual && (is_approved || service::status(tx)? == ServiceStatus::Opening))
 }
 
 /// Updates the software, addresses, names and keys in the record of a trusted node that has restarted. Fields that the

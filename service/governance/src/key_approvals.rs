@@ -6,9 +6,32 @@ use base64::prelude::*;
 use crypto::cose::Sign1;
 use handler::{ApiError, Output};
 use kv::Tx;
-use protocol::{codes, handover::KeyApproval, tables::KEY_APPROVALS};
+use protocol::{
+    codes, continuity,
+    handover::{KeyApproval, UpgradeTerms},
+    tables::KEY_APPROVALS,
+};
 
-use crate::{GovernanceError, Result, envelope::SignedRequest, members, stored};
+use crate::{GovernanceError, Result, binding, envelope::SignedRequest, members, stored};
+
+/// A member's approval, with the headers that it signed.
+#[derive(Debug, Clone)]
+pub(crate) struct Approval {
+    pub(crate) key: KeyApproval,
+    pub(crate) terms: Option<UpgradeTerms>,
+    pub(crate) created_at: i64,
+}
+
+impl Approval {
+    pub(crate) fn retires_anchors(&self) -> bool {
+        self.terms.as_ref().is_some_and(|terms| terms.retire_anchors)
+    }
+}
+
+/// Returns whether approvals can have [`UpgradeTerms`]. Other services ignore the header, as released nodes do.
+pub(crate) fn takes_terms(tx: &mut Tx) -> Result<bool> {
+    Ok(continuity::has_level(tx) && binding::is_bound(tx)?)
+}
 
 /// Returns the signed approvals for a recovery or handover, in base64, by member ID.
 pub(crate) fn signed(tx: &mut Tx, recovery: u64) -> BTreeMap<String, String> {
@@ -25,42 +48,52 @@ pub(crate) fn signed(tx: &mut Tx, recovery: u64) -> BTreeMap<String, String> {
 }
 
 /// Returns each voting member's ID with its approval for a recovery or handover, if it has signed one.
-pub(crate) fn of_voters(tx: &mut Tx, recovery: u64) -> Result<Vec<(String, Option<KeyApproval>)>> {
+pub(crate) fn of_voters(tx: &mut Tx, recovery: u64) -> Result<Vec<(String, Option<Approval>)>> {
     let voters = members::all(tx)?
         .into_iter()
         .filter(|(_, info)| info.is_voting_member());
     voters
-        .map(|(id, _)| read(tx, recovery, &id).map(|found| (id, found.map(|(approval, _)| approval))))
+        .map(|(id, _)| read(tx, recovery, &id).map(|found| (id, found)))
         .collect()
 }
 
 /// Parses a voting member's approval.
-pub(crate) fn parse(tx: &mut Tx, signed: &SignedRequest) -> Result<KeyApproval, ApiError> {
+pub(crate) fn parse(tx: &mut Tx, signed: &SignedRequest) -> Result<Approval, ApiError> {
     if !members::info(tx, &signed.member_id)?.is_some_and(|info| info.is_voting_member()) {
         return Err(ApiError::forbidden(
             codes::AUTHORIZATION_FAILED,
             "Only voting members approve a service key.",
         ));
     }
-    serde_json::from_value(stored::signed_json(&signed.payload)?).map_err(|why| {
+    let invalid = |why| {
         ApiError::bad_request(
             codes::INVALID_INPUT,
             format!("The approval of a service key is invalid: {why}."),
         )
+    };
+    let terms = match Sign1::from_bytes(&signed.raw) {
+        Ok(message) if takes_terms(tx)? => UpgradeTerms::of_message(&message).map_err(invalid)?,
+        _ => None,
+    };
+    Ok(Approval {
+        key: serde_json::from_value(stored::signed_json(&signed.payload)?).map_err(invalid)?,
+        terms,
+        created_at: signed.created_at,
     })
 }
 
 /// Stores an approval, unless the member has already given it. Anyone who can read the ledger can replay an approval, so
-/// one for a handover never replaces a later one.
+/// one for a handover never replaces a later one, or one of the same second that retires the anchors.
 pub(crate) fn store(
     tx: &mut Tx,
     recovery: u64,
     signed: &SignedRequest,
-    approval: &KeyApproval,
+    approval: &Approval,
 ) -> Result<Output, ApiError> {
+    let rank = |approval: &Approval| (approval.created_at, approval.retires_anchors());
     match read(tx, recovery, &signed.member_id)? {
-        Some((stored, _)) if stored == *approval => {}
-        Some((stored, at)) if stored.custody == approval.custody && at > signed.created_at => {
+        Some(stored) if stored.key == approval.key && stored.terms == approval.terms => {}
+        Some(stored) if stored.key.custody == approval.key.custody && rank(&stored) > rank(approval) => {
             return Err(ApiError::bad_request(
                 codes::INVALID_CREATED_AT,
                 "The member has since approved another service key.",
@@ -75,14 +108,19 @@ pub(crate) fn store(
     Ok(Output::no_content())
 }
 
-/// Returns a member's approval and its signing time.
-fn read(tx: &mut Tx, recovery: u64, member: &str) -> Result<Option<(KeyApproval, i64)>> {
+fn read(tx: &mut Tx, recovery: u64, member: &str) -> Result<Option<Approval>> {
+    let takes_terms = takes_terms(tx)?;
     let decode = |text: &[u8]| {
         let message = Sign1::from_bytes(&BASE64_STANDARD.decode(text).ok()?).ok()?;
-        let payload = stored::signed_json(message.payload()?).ok()?;
-        serde_json::from_value(payload)
-            .ok()
-            .zip(message.int_header("ccf.gov.msg.created_at"))
+        Some(Approval {
+            key: serde_json::from_value(stored::signed_json(message.payload()?).ok()?).ok()?,
+            // A released node can have stored any header.
+            terms: UpgradeTerms::of_message(&message)
+                .ok()
+                .flatten()
+                .filter(|_| takes_terms),
+            created_at: message.int_header("ccf.gov.msg.created_at")?,
+        })
     };
     let invalid = || GovernanceError::stored(KEY_APPROVALS, "not a signed approval");
     let record = tx.get(KEY_APPROVALS, key(recovery, member).as_bytes());

@@ -17,6 +17,7 @@
 //! measured in the service's running time, so no signed date can shorten it.
 
 mod records;
+mod renewals;
 
 use base64::prelude::*;
 use crypto::{Certificate, PublicKey, check_member_key, cose::Sign1, wrap};
@@ -25,6 +26,7 @@ use kv::Tx;
 use ledger::tables;
 use protocol::codes;
 pub use records::SPARE_KEY_WAIT_DAYS;
+pub use renewals::get as renewal;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::Value;
@@ -119,6 +121,7 @@ pub fn renew(
     check_unused(tx, &fingerprint)?;
     let holds_share = replace_encryption_key(tx, member_id, new.encryption_key.as_deref())?;
 
+    renewals::record(tx, signed, &fingerprint);
     for fingerprint in [member_id, &fingerprint] {
         tx.put(
             MEMBER_CERTIFICATES,

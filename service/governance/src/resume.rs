@@ -1,13 +1,13 @@
 //! Members' confirmation of a service restart (D31).
 //!
 //! The host may have restored an older disk, or may be running two copies of the service. After a restart, a service in
-//! the `witnessed` resume mode therefore releases no keys and accepts no changes until every voting member has signed
-//! that the ledger contains the last transaction that the member saw. [`begin`] records which members must sign,
-//! [`witness`] accepts a signature, and [`check`] blocks requests other than withdrawals until then.
+//! the `witnessed` resume mode therefore releases no keys and accepts no changes until its voting members have signed
+//! that the ledger contains the last transaction that each saw. [`begin`] records which members must sign, [`witness`]
+//! accepts a signature, and [`check`] blocks requests other than withdrawals until then.
 //!
-//! A member that has lost its key can never sign, so the service stops waiting for it as soon as all other members have
-//! decided to remove it (D43). The host could have rolled back only that member's last requests, such as a withdrawal
-//! of consent, so the application releases nothing that belongs to the member until it has signed or left. None of this
+//! The service resumes once the signers could also recover it (D148), and never waits for a member that all others have
+//! decided to remove (D43). The host could have rolled back an absent member's last requests, such as a withdrawal of
+//! consent, so the application releases nothing that belongs to the member until it has signed or left. None of this
 //! depends on a clock.
 
 use base64::prelude::*;
@@ -21,7 +21,7 @@ use ledger::{
 };
 pub use protocol::tables::{RESTARTS as RESUMES, RESUME_WITNESSES};
 use protocol::{
-    JsonFields, codes,
+    JsonFields, codes, continuity,
     nodes::{NodeRecord, NodeStatus},
 };
 use schemars::JsonSchema;
@@ -29,7 +29,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::{
-    GovernanceError, Result,
+    GovernanceError, Result, custody,
     envelope::SignedRequest,
     members, nodes,
     proposals::{self, note_request},
@@ -48,6 +48,9 @@ pub struct Witness {
     /// yet.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub request: Option<String>,
+    /// The first of the restarts that the member has missed in a row, unless that is `counter`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub since: Option<u64>,
 }
 
 /// The members who must confirm the last restart, and the members who already have.
@@ -73,9 +76,10 @@ pub struct Confirmation {
     pub counter: u64,
     /// The JSON object that members sign to confirm the restart.
     pub statement: Value,
-    /// The members that have not yet signed the restart confirmation and that the service is waiting for, ordered by
-    /// ID.
+    /// The members that have not yet signed the restart confirmation, ordered by ID.
     pub awaited: Vec<String>,
+    /// The members of `awaited` without which the service has resumed, apart from those in `leaving`.
+    pub absent: Vec<String>,
     /// The members that have not signed the restart confirmation, but that the service does not wait for because all
     /// other members have decided to remove them.
     pub leaving: Vec<String>,
@@ -89,13 +93,25 @@ pub struct Confirmation {
 /// # Errors
 /// [`GovernanceError::Stored`]
 pub fn begin(tx: &mut Tx, counter: u64) -> Result<usize> {
+    let mut missed = rows(tx)?;
+    missed.retain(|(_, row)| row.request.is_none() && continuity::has_level(tx));
     clear(tx);
     let members: Vec<_> = members::all(tx)?
         .into_iter()
         .filter(|(_, info)| info.is_voting_member())
         .collect();
     for (id, _) in &members {
-        put(tx, id, &Witness { counter, request: None });
+        let earlier = missed.iter().find(|(member, _)| member == id);
+        let since = earlier.map(|(_, row)| row.since.unwrap_or(row.counter));
+        put(
+            tx,
+            id,
+            &Witness {
+                counter,
+                request: None,
+                since,
+            },
+        );
     }
     Ok(members.len())
 }
@@ -117,6 +133,7 @@ pub fn witness(tx: &mut Tx, signed: &SignedRequest, member_id: &str) -> Result<W
         return Err(ApiError::forbidden(codes::SERVICE_NOT_RESUMING, message));
     };
     check_statement(&statement(tx, row.counter)?, &signed.payload)?;
+    let was_waiting = !awaited(tx)?.is_empty();
     if is_missing {
         put(
             tx,
@@ -128,7 +145,7 @@ pub fn witness(tx: &mut Tx, signed: &SignedRequest, member_id: &str) -> Result<W
         );
         note_request(tx, signed)?;
     }
-    let completed = is_missing && awaited(tx)?.is_empty();
+    let completed = was_waiting && awaited(tx)?.is_empty();
     let confirmations = Confirmations {
         awaited: missing(tx)?,
         signed: signers(tx)?,
@@ -152,18 +169,52 @@ pub fn is_known(tx: &mut Tx, signed: &SignedRequest) -> Result<bool, ApiError> {
     Ok(check_statement(&statement(tx, row.counter)?, &signed.payload).is_err())
 }
 
-/// Returns the members whose restart confirmation the service is waiting for, ordered by ID. Members that the others
-/// are removing are excluded.
+/// Returns the members whose restart confirmation the service is waiting for, ordered by ID. The list is empty once the
+/// service has resumed.
 ///
 /// # Errors
 /// [`GovernanceError::Stored`]
 pub fn awaited(tx: &mut Tx) -> Result<Vec<String>> {
-    let mut awaited = missing(tx)?;
-    if !awaited.is_empty() {
-        let leaving = proposals::members_pending_removal(tx)?;
-        awaited.retain(|member| !leaving.contains(member));
+    let expected = expected(tx)?;
+    if expected.is_empty() || !continuity::has_level(tx) {
+        return Ok(expected);
     }
-    Ok(awaited)
+    let mut present = Vec::new();
+    for id in signers(tx)? {
+        present.extend(is_voter(tx, &id)?.then_some(id));
+    }
+    let could_recover = present.len() > expected.len()
+        && custody::latest_epoch(tx)?.is_some_and(|epoch| epoch.is_quorum(|holder| present.contains(&holder.member)));
+    Ok(if could_recover { Vec::new() } else { expected })
+}
+
+/// Returns the voting members that have not confirmed the restart, apart from those that the others are removing.
+///
+/// # Errors
+/// [`GovernanceError::Stored`]
+pub fn expected(tx: &mut Tx) -> Result<Vec<String>> {
+    let mut expected = missing(tx)?;
+    if !expected.is_empty() {
+        let leaving = proposals::members_pending_removal(tx)?;
+        expected.retain(|member| !leaving.contains(member));
+    }
+    Ok(expected)
+}
+
+/// Returns the members whose votes for a proposal do not count, because it is older than a restart that they have not
+/// confirmed. The proposal may have been withdrawn in a transaction that the restart has lost.
+pub(crate) fn suspended_voters(tx: &mut Tx, proposal: &str) -> Result<Vec<String>> {
+    let mut missing = missing(tx)?;
+    missing.retain(|member| {
+        let created = tx.written(ledger::tables::PROPOSALS, proposal.as_bytes());
+        let restarted = tx.written(RESUME_WITNESSES, member.as_bytes());
+        created.is_some() && created < restarted && continuity::has_level(tx)
+    });
+    Ok(missing)
+}
+
+fn is_voter(tx: &mut Tx, member: &str) -> Result<bool> {
+    Ok(members::info(tx, member)?.is_some_and(|info| info.is_voting_member()))
 }
 
 /// Returns the voting members that have not confirmed the restart, ordered by ID. Members that were removed by a vote
@@ -171,7 +222,7 @@ pub fn awaited(tx: &mut Tx) -> Result<Vec<String>> {
 pub(crate) fn missing(tx: &mut Tx) -> Result<Vec<String>> {
     let mut missing = Vec::new();
     for (id, _) in rows(tx)?.into_iter().filter(|(_, row)| row.request.is_none()) {
-        if members::info(tx, &id)?.is_some_and(|info| info.is_voting_member()) {
+        if is_voter(tx, &id)? {
             missing.push(id);
         }
     }
@@ -197,12 +248,38 @@ pub fn check(tx: &mut Tx) -> Result<(), ApiError> {
     Err(ApiError::new(503, codes::SERVICE_RESUMING, message).with_header("retry-after", "5"))
 }
 
-/// Returns the last restart's nonce if the service is waiting for confirmations, or if `caller` has yet to confirm.
+/// Like [`check`], but also fails while `caller` has not confirmed the restart itself, because it would write to a
+/// ledger that it has not checked. Returns whether the service has resumed without other members.
+///
+/// # Errors
+/// See [`check`].
+pub fn check_caller(tx: &mut Tx, caller: &str) -> Result<bool, ApiError> {
+    let expected = expected(tx)?;
+    if expected.is_empty() {
+        return Ok(false);
+    }
+    check(tx)?;
+    if expected.iter().any(|member| member == caller) {
+        let message = "The service was restarted, and you have not confirmed that none of your transactions is missing. \
+             Run `cgs member confirm-restart`.";
+        return Err(ApiError::new(503, codes::SERVICE_RESUMING, message).with_header("retry-after", "5"));
+    }
+    Ok(true)
+}
+
+/// Returns the last restart's nonce, unless `caller` can be sure that no other copy of the service has resumed with its
+/// data: either it has confirmed this one, which has resumed, or all members have.
 ///
 /// # Errors
 /// [`GovernanceError::Stored`]
 pub fn unconfirmed_nonce(tx: &mut Tx, caller: &str) -> Result<Option<String>> {
-    if awaited(tx)?.is_empty() && !missing(tx)?.iter().any(|member| member == caller) {
+    let is_caller = |member: &String| member == caller;
+    let outstanding = if signers(tx)?.iter().any(is_caller) {
+        awaited(tx)?
+    } else {
+        expected(tx)?
+    };
+    if outstanding.is_empty() && !missing(tx)?.iter().any(is_caller) {
         return Ok(None);
     }
     Ok(confirmation(tx)?.map(|restart| restart.statement.text("nonce").unwrap_or_default().to_owned()))
@@ -275,16 +352,17 @@ pub fn confirmation(tx: &mut Tx) -> Result<Option<Confirmation>> {
     };
     let statement = statement(tx, counter)?;
     let missing = missing(tx)?;
-    let awaited = awaited(tx)?;
+    let expected = expected(tx)?;
     let leaving = missing
         .iter()
-        .filter(|member| !awaited.contains(member))
+        .filter(|member| !expected.contains(member))
         .cloned()
         .collect();
     Ok(Some(Confirmation {
         counter,
         statement,
         awaited: missing,
+        absent: if awaited(tx)?.is_empty() { expected } else { Vec::new() },
         leaving,
         signed: signers(tx)?,
     }))

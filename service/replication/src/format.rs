@@ -40,6 +40,7 @@ use crate::{
 /// have the field `unpack`.
 ///
 /// At level 7, a job can have the field `errors`, and the [content of results](protocol::results) leaves the state.
+/// The rules for [continuity](protocol::continuity) apply.
 pub const FORMAT_LEVEL: u64 = protocol::jobs::ERRORS_LEVEL;
 
 /// Returns the format level in use. An unreadable level counts as newer than any version supports, so the node stops

@@ -120,7 +120,7 @@ fn describe(item: &InboxItem, context: &Context) -> String {
         InboxKind::Proposal => "vote:",
         InboxKind::UserDocument => "approve or reject:",
         InboxKind::Review if item.awaits_others() => "wait for the other reviewers:",
-        InboxKind::Review | InboxKind::Rollback => "review:",
+        InboxKind::Review | InboxKind::Rollback | InboxKind::Upgrade => "review:",
         InboxKind::Result => "open:",
         InboxKind::JobRejection => "rejected:",
         InboxKind::Resume | InboxKind::RecoveryKey => "confirm:",

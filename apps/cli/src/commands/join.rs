@@ -181,7 +181,7 @@ async fn accept(file: &Path, args: &JoinArgs, context: &Context) -> Result {
         // Neither is cancelled if the other fails, because each may already have been signed.
         let (spare, drill) = tokio::join!(
             activate::complete_spare_key(session, &quiet),
-            rehearse::first(session, &quiet)
+            rehearse::if_due(session, &quiet)
         );
         spare.and(drill)
     };

@@ -5,6 +5,7 @@ mod decision;
 mod document;
 mod proposal;
 mod result;
+mod upgrade;
 
 use std::{collections::BTreeSet, path::PathBuf};
 
@@ -26,16 +27,18 @@ use crate::{
 };
 use decision::{Decision, Verdict};
 use result::ResultFiles;
+use upgrade::UpgradeArgs;
 
 /// Approve or reject whatever waits for you
 ///
-/// Shows each new member, contract, policy, query, job and result that waits for your decision, with
-/// what it changes. On a terminal, it then asks you to approve, reject or decide later.
+/// Shows each new member, contract, policy, query, job, result and upgrade that waits for your decision,
+/// with what it changes. On a terminal, it then asks you to approve, reject or decide later.
 /// Each decision gets its own signature.
 ///
 ///   cgs review
 ///   cgs review study
 ///   cgs review study spend
+///   cgs review --image node.guest.json   # an upgrade to this image
 ///
 /// Without a terminal, it signs nothing, and prints each item's digest. A script approves one item by
 /// naming that digest, so that it signs exactly what was checked:
@@ -70,6 +73,8 @@ pub(crate) struct ReviewArgs {
     to: Option<PathBuf>,
     #[command(flatten)]
     risks: AcceptArgs,
+    #[command(flatten, next_help_heading = "Upgrade of the service")]
+    upgrade: UpgradeArgs,
 }
 
 /// A subject with its contract.
@@ -133,8 +138,9 @@ impl ReviewArgs {
         };
         let is_in_contract = |(contract, _): &Item| contract.as_deref() == Some(first);
         let Some(typed) = self.item.as_deref() else {
-            let is_proposal =
-                |(_, subject): &Item| matches!(subject, Subject::Proposal(_)) && subject.is_named(first, None);
+            let is_proposal = |(_, subject): &Item| {
+                matches!(subject, Subject::Proposal(_) | Subject::Upgrade(_)) && subject.is_named(first, None)
+            };
             // Any member can name a contract like the ID of a proposal.
             match items.iter().any(is_proposal) {
                 true => items.retain(is_proposal),
@@ -171,6 +177,11 @@ impl<'a> Review<'a> {
     /// Returns the selected items that wait for the caller.
     async fn waiting(&self) -> Result<Vec<Item>> {
         let session = self.session;
+        if let Some(upgrades) = Box::pin(self.args.upgrade.select(session)).await? {
+            return Ok(self
+                .args
+                .select(upgrades.into_iter().map(|id| (None, Subject::Upgrade(id))).collect()));
+        }
         let agenda = async {
             let Some(contract) = &self.args.contract else {
                 return Agenda::read(session).await;
@@ -218,6 +229,7 @@ impl<'a> Review<'a> {
             contract.as_deref(),
             subject,
             files,
+            &self.args.upgrade,
             self.session,
         )))
         .await
@@ -237,6 +249,10 @@ impl<'a> Review<'a> {
             match self.review(&item).await {
                 Ok((value, is_signed)) => {
                     reviewed.extend(value);
+                    if is_signed && matches!(item.1, Subject::Upgrade(_)) {
+                        // Approving another successor would replace this approval.
+                        break;
+                    }
                     if is_signed && self.args.item.is_none() {
                         waiting = self.waiting().await?;
                     }
@@ -268,11 +284,18 @@ impl<'a> Review<'a> {
         let can_approve = Box::pin(decision.show(self.session, &self.display)).await?;
         if !self.is_interactive {
             let command = self.display.command(&review_command(item.0.as_deref(), &item.1));
-            let approve =
-                can_approve.then(|| format!("to approve: {command} --approve --digest {}\n", decision.digest()));
-            self.display.show(&(), || {
-                format!("{}to reject:  {command} --reject", approve.unwrap_or_default())
-            })?;
+            let options = self.args.upgrade.words();
+            let approve = can_approve.then(|| {
+                format!(
+                    "to approve: {command}{options} --approve --digest {}",
+                    decision.digest()
+                )
+            });
+            let reject = decision
+                .can_be_rejected()
+                .then(|| format!("to reject:  {command} --reject"));
+            self.display
+                .show(&(), || Vec::from_iter(approve.into_iter().chain(reject)).join("\n"))?;
             return Ok((Some(to_json(item, &decision, None)), false));
         }
         let verdict = Box::pin(decision.ask(can_approve, self.session, &self.display)).await?;

@@ -56,8 +56,20 @@ pub(crate) enum ServiceCommand {
     /// service, so it also works before a recovery.
     ///
     ///   cgs service certificate > service_cert.pem
+    ///
+    /// A clean room in a TEE needs a new policy whenever this certificate is replaced, unless its file also
+    /// has an anchor. The anchor lists the members that must approve each new key, and is read from the service.
+    ///
+    ///   cgs service certificate --anchor --contract study > service_cert.pem
     #[command(verbatim_doc_comment)]
-    Certificate,
+    Certificate {
+        /// Add an anchor, with which a clean room follows upgrades and recoveries
+        #[arg(long)]
+        anchor: bool,
+        /// Make this contract's parties the anchor's signers [default: all voting members]
+        #[arg(long, value_name = "ID", requires = "anchor")]
+        contract: Option<String>,
+    },
     /// Propose opening the service, or vote for an existing proposal to open it
     ///
     ///   cgs service open
@@ -109,7 +121,12 @@ pub(crate) async fn run(verb: &ServiceCommand, context: &Context) -> Result {
         ServiceCommand::Backup(args) => backup::run(args, context).await,
         ServiceCommand::Info => context.online(async |session| info(session, context).await).await,
         ServiceCommand::Verify(args) => verify::run(args, context).await,
-        ServiceCommand::Certificate => print_certificate(context),
+        ServiceCommand::Certificate { anchor: false, .. } => print_certificate(context),
+        ServiceCommand::Certificate { contract, .. } => {
+            context
+                .online(async |session| print_anchor(contract.as_deref(), session, context).await)
+                .await
+        }
         ServiceCommand::Open => context.online(async |session| open::run(session, context).await).await,
         ServiceCommand::Acknowledge(args) => activate::acknowledge(args, context).await,
         ServiceCommand::Recover(args) => recover::run(args, context).await,
@@ -149,6 +166,14 @@ fn print_certificate(context: &Context) -> Result {
     let certificate = context.profiles()?.load(&context.profile()?)?.service()?;
     let pem = certificate.to_pem();
     let value = json!({ "certificate": pem, "fingerprint": certificate.id() });
+    show_file(context.output, &value, Ok(&pem))
+}
+
+async fn print_anchor(contract: Option<&str>, session: &Session, context: &Context) -> Result {
+    let anchor = crate::support::anchor::create(contract, session, context).await?;
+    let pem = anchor.to_pem();
+    let signers: Vec<&String> = anchor.signers().keys().collect();
+    let value = json!({ "certificate": pem, "fingerprint": anchor.certificate().id(), "signers": signers });
     show_file(context.output, &value, Ok(&pem))
 }
 

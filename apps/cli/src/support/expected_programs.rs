@@ -38,6 +38,20 @@ pub(crate) struct ExpectedPrograms {
 }
 
 impl ProgramArgs {
+    /// Returns each option as it would be typed.
+    pub(crate) fn words(&self) -> Vec<String> {
+        let images = self
+            .image
+            .iter()
+            .map(|file| format!("--image {}", crypto::shell_path(file)));
+        let processors = self.processors.iter().map(|count| format!("--processors {count}"));
+        let host_data = self
+            .expect_host_data
+            .iter()
+            .map(|digest| format!("--expect-host-data {digest}"));
+        images.chain(processors).chain(host_data).collect()
+    }
+
     /// Checks each image's files, and computes its launch measurement for each vCPU count.
     pub(crate) fn load(&self) -> Result<ExpectedPrograms> {
         let images = self.image.iter().map(|manifest| open_node_image(manifest));

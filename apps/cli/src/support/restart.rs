@@ -6,9 +6,8 @@ use toolkit::members::MemberDirectory;
 /// Describes which members have yet to confirm a restart and what is blocked until they do. Returns `None` if no
 /// confirmation is pending.
 pub(crate) fn describe_pending_confirmations(status: &Status, people: &MemberDirectory) -> Option<String> {
-    let is_leaving = |id: &&String| status.leaving.contains(id);
-    let (leaving, awaited): (Vec<&String>, Vec<&String>) = status.awaited.iter().partition(is_leaving);
-    let names = |ids: &[&String]| ids.iter().map(|id| people.name(id)).collect::<Vec<_>>().join(", ");
+    let awaited: Vec<String> = status.waits_for().cloned().collect();
+    let names = |ids: &[String]| ids.iter().map(|id| people.name(id)).collect::<Vec<_>>().join(", ");
     let mut parts = Vec::new();
     if !awaited.is_empty() {
         let signed = status.signed.len();
@@ -19,10 +18,16 @@ pub(crate) fn describe_pending_confirmations(status: &Status, people: &MemberDir
             names(&awaited)
         ));
     }
-    if !leaving.is_empty() {
+    if !status.absent.is_empty() {
+        parts.push(format!(
+            "withholding the data and contracts of {} until they confirm the restart, but serves all others",
+            names(&status.absent)
+        ));
+    }
+    if !status.leaving.is_empty() {
         parts.push(format!(
             "withholding data that belongs to {} (pending removal) until they confirm the restart",
-            names(&leaving)
+            names(&status.leaving)
         ));
     }
     (!parts.is_empty()).then(|| parts.join(", and "))

@@ -18,7 +18,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Returns whether `who` is a successor's ID, ID prefix, address or host name.
-pub(super) fn is_meant(offer: &Offer, who: &str) -> bool {
+#[must_use]
+pub fn is_meant(offer: &Offer, who: &str) -> bool {
     let address = offer.url.trim_start_matches("https://");
     let is_prefix = !who.is_empty() && offer.key.origin.node.starts_with(who);
     is_prefix || lookup::is_address(address, who)
@@ -53,9 +54,30 @@ pub async fn approve_and_follow(successor: &WaitingSuccessor, profile: &ActivePr
                 .reporter
                 .note("nothing was signed, because you have already approved the successor or have no vote");
         }
-        wait_for_final_transaction(&service, offer, &people, profile).await?;
+        return wait_and_follow(&service, offer, &people, profile).await;
     }
     follow(offer, profile).await
+}
+
+/// Waits until the service has handed over to an approved successor, and the profile has switched to it.
+pub async fn wait_and_follow(
+    service: &Service,
+    offer: &Offer,
+    people: &MemberDirectory,
+    profile: &ActiveProfile<'_>,
+) -> Result {
+    wait_for_final_transaction(service, offer, people, profile).await?;
+    follow(offer, profile).await
+}
+
+/// Reports that `node` has taken over. `backup` is the command that backs up the ledger.
+#[must_use]
+pub fn completion(node: &str, backup: &str) -> String {
+    format!(
+        "node {} has taken over the service, and your profile trusts its new certificate. Keep an old node running until \
+         all clients have followed\nnext: {backup}",
+        short(node)
+    )
 }
 
 /// Returns the ID of the node `new` if it took over in the latest handover, and the node `old` is gone.
@@ -83,7 +105,8 @@ fn has_key_of(service: &Service, offer: &Offer) -> bool {
     key.is_ok_and(|key| key.id() == offer.key.origin.service_key)
 }
 
-async fn consequences(service: &Service, offer: &Offer) -> Result<String> {
+/// Describes what a handover to this successor changes.
+pub async fn consequences(service: &Service, offer: &Offer) -> Result<String> {
     let mut text = format!(
         "{} will replace all nodes, with a new service certificate",
         describe(offer)
@@ -115,8 +138,7 @@ async fn wait_for_final_transaction(
         if let Some(waiting) = successors.iter().find(|waiting| waiting.offer.key == offer.key) {
             if waiting.awaited.iter().any(|member| member == me) {
                 return Err(not_yet(
-                    "your approval has lapsed, because the service has restarted, or its primary or members have \
-                     changed. Run this command again",
+                    "your approval has lapsed, because the service has restarted or changed. Run this command again",
                 ));
             }
             seen = Instant::now();
@@ -124,7 +146,7 @@ async fn wait_for_final_transaction(
             let status = match &waiting.obstacle {
                 Some(why) => format!("waiting, because {why} …"),
                 None if names.is_empty() => "waiting for the successor to copy the ledger …".to_owned(),
-                None => format!("waiting for {} to run the same command …", names.join(", ")),
+                None => format!("waiting for {} to approve it …", names.join(", ")),
             };
             if status != shown {
                 profile.reporter.note(one_line(&status));

@@ -154,6 +154,8 @@ impl Agenda {
         decisions.sort_by_key(|(_, subject)| match subject {
             Subject::Result(_) => 0,
             Subject::CarryOver(CarriedKind::Table, _) => 1,
+            // A handover ends the connection.
+            Subject::Upgrade(_) => 3,
             _ => 2,
         });
         decisions

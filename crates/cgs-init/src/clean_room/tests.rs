@@ -29,10 +29,10 @@ fn minimal() -> Value {
 fn clean_room_refuses_another_service_or_contract() {
     let service = certificate();
     let disk = disk(&service, &minimal());
-    assert!(sidecar_arguments(disk.path(), host_data(&service, "trial")).is_ok());
+    assert!(sidecar_arguments(disk.path(), host_data(&service, None, "trial")).is_ok());
     for launched in [
-        host_data(&certificate(), "trial"),
-        host_data(&service, "other"),
+        host_data(&certificate(), None, "trial"),
+        host_data(&service, None, "other"),
         [0; 32],
     ] {
         let refused = sidecar_arguments(disk.path(), launched);
@@ -46,7 +46,7 @@ fn clean_room_refuses_unlisted_settings_by_name() {
     for setting in ["attestation_report", "address", "discovery_endpoint", "api_path_prefix"] {
         let mut settings = minimal();
         settings[setting] = json!("value");
-        let why = sidecar_arguments(disk(&service, &settings).path(), host_data(&service, "trial")).unwrap_err();
+        let why = sidecar_arguments(disk(&service, &settings).path(), host_data(&service, None, "trial")).unwrap_err();
         let why = why.to_string();
         assert!(why.contains(&format!("unknown field `{setting}`")), "{why}");
     }
@@ -70,7 +70,7 @@ fn host_values_cannot_become_sidecar_options() {
     let pin = json!({ "transaction_id": "2.9", "receipt": {}, "witnesses": {}, "addresses": [] });
     fs::write(disk.path().join("pin.json"), pin.to_string()).unwrap();
     assert_eq!(
-        sidecar_arguments(disk.path(), host_data(&service, "trial")).unwrap(),
+        sidecar_arguments(disk.path(), host_data(&service, None, "trial")).unwrap(),
         [
             "sidecar",
             "--address=127.0.0.1",
@@ -86,4 +86,26 @@ fn host_values_cannot_become_sidecar_options() {
             r#"--pin-json={"transaction_id":"2.9","receipt":{},"addresses":[]}"#,
         ]
     );
+}
+
+#[test]
+fn d149_host_can_neither_add_nor_change_nor_remove_an_anchor() {
+    let service = certificate();
+    let disk = disk(
+        &service,
+        &json!({"endpoints": ["https://node.example"], "contract": "trial"}),
+    );
+    let anchors = [None, Some(&b"parties"[..]), Some(b"founder")];
+    for stored in anchors {
+        let file = service.to_pem() + &stored.map(anchor_pem::encode).unwrap_or_default();
+        std::fs::write(disk.path().join("service_cert.pem"), &file).unwrap();
+        let argument = format!("--service-cert-base64={}", BASE64_STANDARD.encode(&file));
+        for measured in anchors {
+            let arguments = sidecar_arguments(disk.path(), host_data(&service, measured, "trial"));
+            assert_eq!(
+                arguments.ok().map(|all| all.contains(&argument)),
+                (stored == measured).then_some(true)
+            );
+        }
+    }
 }

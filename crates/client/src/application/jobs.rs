@@ -40,13 +40,17 @@ struct ServiceFeatures {
 }
 
 impl Service {
+    pub(crate) async fn has_format_level(&self, level: u64) -> Result<bool> {
+        let features: ServiceFeatures = self.fetch("/app/version", "/app/version").await?;
+        Ok(features.format_level >= Some(level))
+    }
+
     /// Returns whether all nodes support jobs in the language `job_2`, cancellation and reasons for rejecting a job.
     ///
     /// # Errors
     /// See [`Self::application`].
     pub async fn supports_job_projects(&self) -> Result<bool> {
-        let features: ServiceFeatures = self.fetch("/app/version", "/app/version").await?;
-        Ok(features.format_level >= Some(LEVEL))
+        self.has_format_level(LEVEL).await
     }
 
     /// Returns whether all nodes support jobs on Spark, in the language `job_3`.
@@ -54,8 +58,7 @@ impl Service {
     /// # Errors
     /// See [`Self::application`].
     pub async fn supports_spark(&self) -> Result<bool> {
-        let features: ServiceFeatures = self.fetch("/app/version", "/app/version").await?;
-        Ok(features.format_level >= Some(SPARK_LEVEL))
+        self.has_format_level(SPARK_LEVEL).await
     }
 
     /// Returns whether all nodes support jobs that specify what a failed run shows.
@@ -63,8 +66,7 @@ impl Service {
     /// # Errors
     /// See [`Self::application`].
     pub async fn supports_job_errors(&self) -> Result<bool> {
-        let features: ServiceFeatures = self.fetch("/app/version", "/app/version").await?;
-        Ok(features.format_level >= Some(ERRORS_LEVEL))
+        self.has_format_level(ERRORS_LEVEL).await
     }
 
     /// Returns whether all nodes keep the approved results of a replaced contract.
@@ -72,8 +74,7 @@ impl Service {
     /// # Errors
     /// See [`Self::application`].
     pub async fn retains_results(&self) -> Result<bool> {
-        let features: ServiceFeatures = self.fetch("/app/version", "/app/version").await?;
-        Ok(features.format_level >= Some(protocol::results::LEDGER_LEVEL))
+        self.has_format_level(protocol::results::LEDGER_LEVEL).await
     }
 
     /// Returns whether the service says that it accepts evidence from simulated processors, or `None` if it is too old

@@ -275,7 +275,7 @@ fn check_resume_mode(judged: &Judged, told: Option<&Resume>) -> Finding {
         ),
         ("witnessed", _) => (
             Level::Good,
-            "witnessed: after a restart, nothing is released until all members confirm that no transactions are \
+            "witnessed: after a restart, a member's data is withheld until it confirms that no transactions are \
              missing",
         ),
         ("recovery", _) => (Level::Good, "recovery: a restart requires the members' recovery shares"),

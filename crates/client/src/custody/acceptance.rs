@@ -251,6 +251,7 @@ mod tests {
                 proposal_id: None,
                 reason: None,
                 service_key: None,
+                upgrade: None,
             };
             let payload = serde_json::to_vec(&SignedFields::from_accepted(&accepted)).unwrap();
             let message = header.sign(Curve::P256, &payload, |data| signer.sign(data)).unwrap();

@@ -10,7 +10,7 @@ use protocol::{
 use serde_json::json;
 
 use super::{InboxItem, InboxKind};
-use crate::{ClientError, Member, Names, OutdatedTokenKeys, Result, Service, custody::Custody};
+use crate::{ClientError, Member, Names, OutdatedTokenKeys, Result, Service, custody::Custody, recovery::Upgrade};
 
 const REPLACE_DEPOSIT: &str = "A rekey cannot protect it, because old copies of the ledger stay readable. If the \
      contract no longer needs it, delete it with `cgs secret delete`. If it is a password or similar secret, store a \
@@ -33,6 +33,9 @@ const UPDATE_TOKEN_KEYS: &str = "The service has rotated its token keys. Until y
      reject clean rooms and still trust a retired key. Repeat `cgs data setup` with the same options, run its script, and \
      publish the new key set if you host one.";
 
+const APPROVE_UPGRADE: &str = "New nodes wait to take over the service. Obtain or build their image yourself, and run \
+     `cgs review --image MANIFEST`. For nodes on Azure, pass `--expect-host-data` instead.";
+
 const MAKE_STRICT: &str = "A strict profile refuses to send a key that somebody else could read, unless you accept that \
      risk. This profile only warns.";
 
@@ -42,21 +45,24 @@ pub(super) struct CustodyFacts {
     deposits: Result<Vec<Deposit>>,
     stale: Result<Vec<StaleKey>>,
     token_keys: Result<Vec<OutdatedTokenKeys>>,
+    upgrades: Result<Vec<Upgrade>>,
 }
 
 impl Service {
     pub(super) async fn custody_facts(&self) -> CustodyFacts {
-        let (custody, deposits, stale, token_keys) = tokio::join!(
+        let (custody, deposits, stale, token_keys, upgrades) = tokio::join!(
             self.custody(),
             self.deposits(),
             self.stale_keys(),
-            self.outdated_token_keys()
+            self.outdated_token_keys(),
+            self.upgrades(|_| true)
         );
         CustodyFacts {
             custody,
             deposits,
             stale,
             token_keys,
+            upgrades,
         }
     }
 
@@ -84,6 +90,7 @@ impl Service {
             deposits,
             stale,
             token_keys,
+            upgrades,
         } = facts;
         let custody = custody?;
         let chain = &custody.chain;
@@ -100,6 +107,19 @@ impl Service {
             .collect();
         if me.is_some_and(Member::decides) {
             items.extend(if_available(stale)?.iter().map(stale_item));
+            // Only the primary knows the waiting nodes, and an election must not hide the other items.
+            for upgrade in upgrades.unwrap_or_default() {
+                if owner.is_some_and(|me| upgrade.awaits(me)) && upgrade.is_credible(members, &self.gate_programs()?) {
+                    items.push(InboxItem {
+                        advice: Some(APPROVE_UPGRADE.into()),
+                        ..InboxItem::new(
+                            InboxKind::Upgrade,
+                            upgrade.id().to_owned(),
+                            "an upgrade of the service".into(),
+                        )
+                    });
+                }
+            }
         }
         items.extend(if_available(token_keys)?.into_iter().map(token_keys_item));
         // A service that was created without `--strict` at this level had the choice, so its members are not asked.

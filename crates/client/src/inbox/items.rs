@@ -286,6 +286,7 @@ fn change_kind(item: &InboxItem) -> Option<ChangeKind> {
         | InboxKind::TokenKeys
         | InboxKind::StrictProfile
         | InboxKind::RecoveryKey
+        | InboxKind::Upgrade
         | InboxKind::Custody => None,
         InboxKind::Proposal | InboxKind::Removal | InboxKind::OwnRemoval => Some(ChangeKind::Proposals),
         InboxKind::UserDocument => Some(ChangeKind::UserDocuments),
@@ -379,6 +380,7 @@ impl InboxEntry {
             | InboxKind::TokenKeys
             | InboxKind::StrictProfile
             | InboxKind::RecoveryKey
+            | InboxKind::Upgrade
             | InboxKind::Custody => {
                 return None;
             }

@@ -5,7 +5,7 @@ use base64::prelude::*;
 use crypto::{Certificate, cose::Sign1};
 use protocol::{
     custody::{AttestedOrigin, Binding, Program, meets_tcb},
-    handover::{APPROVAL_TYPE, KeyApproval},
+    handover::{APPROVAL_TYPE, KeyApproval, UpgradeTerms},
 };
 use text_diff::one_line;
 
@@ -17,7 +17,7 @@ use crate::{
     witnesses::key_id,
 };
 
-const NOT_BOUND: &str = "its new key is not bound to a program, although the previous key was";
+pub(super) const NOT_BOUND: &str = "its new key is not bound to a program, although the previous key was";
 
 /// What a member requires of a key before it approves the key or sends its recovery share.
 pub(crate) struct KeyRequirements<'a> {
@@ -85,7 +85,7 @@ pub(super) fn check_no_downgrade(pinned: &Binding, new: &Binding) -> Result<(), 
         })
 }
 
-fn verify_evidence(key: &AttestedOrigin) -> Result<Option<Proven>, String> {
+pub(super) fn verify_evidence(key: &AttestedOrigin) -> Result<Option<Proven>, String> {
     key_origin::verify(key).map_err(|why| format!("the origin of its new key is invalid, because {}", one_line(&why)))
 }
 
@@ -115,8 +115,8 @@ impl Recovery {
             return Err(NOT_BOUND.into());
         }
         let has_approved = |voter: &&Witness| {
-            self.approval_of(voter)
-                .is_some_and(|approval| approval.origin == key.origin)
+            Certificate::from_pem(&voter.certificate)
+                .is_ok_and(|certificate| self.approval_by(&voter.id, &certificate).is_some())
         };
         let (signers, others): (Vec<_>, Vec<_>) = witnesses
             .members
@@ -136,22 +136,30 @@ impl Recovery {
         ))
     }
 
-    fn approval_of(&self, voter: &Witness) -> Option<KeyApproval> {
-        let message = Sign1::from_bytes(&BASE64_STANDARD.decode(self.approvals.get(&voter.id)?).ok()?).ok()?;
-        message
-            .verify(&Certificate::from_pem(&voter.certificate).ok()?.public_key().ok()?)
-            .ok()?;
-        (message.text_header("ccf.gov.msg.type") == Some(APPROVAL_TYPE)).then_some(())?;
-        serde_json::from_slice(message.payload()?).ok()
+    /// Returns the message in which a member approved the new key, if `certificate` verifies it.
+    pub(super) fn approval_by(&self, member: &str, certificate: &Certificate) -> Option<Sign1> {
+        let message = verified_message(self.approvals.get(member)?, APPROVAL_TYPE, certificate)?;
+        let approval: KeyApproval = serde_json::from_slice(message.payload()?).ok()?;
+        (approval.origin == self.key.as_ref()?.origin).then_some(message)
     }
+}
+
+/// Returns a base64-encoded request if it has the type `kind` and the key of `certificate` has signed it.
+pub(super) fn verified_message(request: &str, kind: &str, certificate: &Certificate) -> Option<Sign1> {
+    let message = Sign1::from_bytes(&BASE64_STANDARD.decode(request).ok()?).ok()?;
+    message.verify(&certificate.public_key().ok()?).ok()?;
+    (message.text_header("ccf.gov.msg.type") == Some(kind)).then_some(message)
 }
 
 impl Service {
     /// Signs and sends an approval, which the caller must have checked against the [`KeyRequirements`].
-    pub(super) async fn send_approval(&self, approval: &KeyApproval) -> Result<()> {
+    pub(super) async fn send_approval(&self, approval: &KeyApproval, terms: Option<&UpgradeTerms>) -> Result<()> {
         let identity = self.connection().identity()?;
         let payload = serde_json::json!(approval).to_string();
-        let message = identity.sign_request(APPROVAL_TYPE, None, payload.as_bytes()).await?;
+        let terms = terms.map(|terms| serde_json::json!(terms).to_string());
+        let message = identity
+            .sign_with_headers(APPROVAL_TYPE, None, None, None, terms.as_deref(), payload.as_bytes())
+            .await?;
         let path = format!("/gov/recovery/members/{}:approve?{API_VERSION}", identity.id());
         self.connection().post(&path, Body::Cose(message)).await.map(drop)
     }

@@ -25,7 +25,8 @@ use crate::{
 };
 
 const OUTDATED_BACKUP: &str = "A backup from before the last handover or recovery has this effect, so ask the operator \
-     to recover from a later one, or from the node that handed over";
+     to recover from a later one. If the successor was lost before its first backup, there is none: each member must \
+     then repeat `cgs login` with --replace, and run `cgs member recover --accept-rollback`";
 
 /// A member's connection to a service that is being recovered.
 ///
@@ -330,7 +331,7 @@ impl Recovering {
             self.check_pin().await?;
         }
         let approval = KeyApproval { origin, custody: None };
-        self.service.send_approval(&approval).await?;
+        self.service.send_approval(&approval, None).await?;
         Ok(Some(approval.origin))
     }
 
@@ -399,5 +400,32 @@ impl Recovering {
             .post(&path, Body::Cose(message))
             .await?
             .json("the response to the recovery share submission")
+    }
+}
+
+impl Service {
+    /// Approves the key of the latest recovery if the caller was absent from it, because anchored clean rooms wait for
+    /// that. They report a missing approval themselves, so a failure is only logged.
+    pub(crate) async fn approve_missed_recovery(&self) {
+        let Some(((profiles, name), me)) = self.gate_profile().zip(self.calling_member()) else {
+            return;
+        };
+        let approving = async {
+            if profiles.earlier_services(name)?.is_empty() {
+                return Ok(None);
+            }
+            match self.recoveries().await?.recoveries.pop() {
+                Some(last) if last.key.is_some() && !last.approvals.contains_key(me) => {
+                    Recovering::connect(profiles, name)
+                        .await?
+                        .approve_key(PinPolicy::Enforce)
+                        .await
+                }
+                _ => Ok(None),
+            }
+        };
+        if let Err(why) = Box::pin(approving).await {
+            tracing::warn!(%why, "the recovered service's key was not approved; run `cgs member recover`");
+        }
     }
 }

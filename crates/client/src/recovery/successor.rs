@@ -46,7 +46,7 @@ pub(super) struct CandidateService {
     pub(super) certificate: Certificate,
     network: Network,
     /// Whether `url` came from a node that has handed over.
-    has_moved: bool,
+    pub(super) has_moved: bool,
 }
 
 impl CandidateService {
@@ -97,7 +97,7 @@ impl CandidateService {
         })
     }
 
-    fn connection(&self, policy: Option<&NodePolicy>) -> Result<Connection> {
+    pub(super) fn connection(&self, policy: Option<&NodePolicy>) -> Result<Connection> {
         Connection::new(&self.url, self.certificate.clone(), None)?.requiring_if_given(policy)
     }
 
@@ -110,12 +110,12 @@ impl CandidateService {
             .any(|recovery| has_key(&recovery.previous_service_identity, &key)))
     }
 
-    /// Fetches the recoveries that lead from the service that `witnesses` belong to up to this service, oldest first.
-    /// Their signatures are not verified yet.
-    async fn recovery_chain(
+    /// Fetches the recoveries that lead from the key with the ID `known` up to this service, oldest first. Their
+    /// signatures are not verified yet.
+    pub(super) async fn recovery_chain(
         &self,
         policy: Option<&NodePolicy>,
-        witnesses: Option<&Witnesses>,
+        known: Option<&str>,
     ) -> Result<Vec<Recovery>> {
         if self.network.is_recovering() {
             return Err(ClientError::Recovering {
@@ -124,14 +124,15 @@ impl CandidateService {
             });
         }
         let recoveries = fetch_recoveries(&self.connection(policy)?).await?;
-        let witnesses = witnesses.ok_or_else(|| service_changed_error(&self.url, NO_WITNESSES_MESSAGE))?;
-        link_recoveries(recoveries, &witnesses.service_key, &self.certificate)
-            .map_err(|why| service_changed_error(&self.url, &why))
+        let known = known.ok_or_else(|| service_changed_error(&self.url, NO_WITNESSES_MESSAGE))?;
+        link_recoveries(recoveries, known, &self.certificate).map_err(|why| service_changed_error(&self.url, &why))
     }
 
     /// Fetches and verifies the proof that this service is the successor to the service that `witnesses` belong to.
     async fn verify_succession(self, policy: Option<&NodePolicy>, witnesses: Option<&Witnesses>) -> Result<Successor> {
-        let chain = self.recovery_chain(policy, witnesses).await?;
+        let chain = self
+            .recovery_chain(policy, witnesses.map(|known| known.service_key.as_str()))
+            .await?;
         let witnesses = witnesses.ok_or_else(|| service_changed_error(&self.url, NO_WITNESSES_MESSAGE))?;
         let mut witnesses = witnesses.clone();
         let recoveries = chain
@@ -149,7 +150,9 @@ impl CandidateService {
         witnesses: &Witnesses,
         pin: &Pin,
     ) -> Result<Successor> {
-        let chain = self.recovery_chain(profile.nodes.as_ref(), Some(witnesses)).await?;
+        let chain = self
+            .recovery_chain(profile.nodes.as_ref(), Some(&witnesses.service_key))
+            .await?;
         let mut witnesses = witnesses.clone();
         let mut history = MemberHistory::new(pin.clone());
         let mut trusted = Vec::new();
@@ -243,7 +246,7 @@ pub(crate) async fn successor_of_profile(
     first_success(attempts.collect()).await.map_err(combine_failures)
 }
 
-fn combine_failures(errors: Vec<ClientError>) -> ClientError {
+pub(super) fn combine_failures(errors: Vec<ClientError>) -> ClientError {
     let mut failures = NodeFailures::default();
     errors.into_iter().for_each(|error| failures.add(error));
     failures.into_error()
@@ -292,7 +295,7 @@ fn has_key(certificate: &str, key: &str) -> bool {
     pem_key_id(certificate).as_deref() == Some(key)
 }
 
-fn service_changed_error(url: &str, why: &str) -> ClientError {
+pub(super) fn service_changed_error(url: &str, why: &str) -> ClientError {
     ClientError::ServiceChanged {
         url: url.to_owned(),
         why: why.to_owned(),

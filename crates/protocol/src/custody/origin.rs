@@ -82,6 +82,21 @@ impl Origin {
 }
 
 impl Binding {
+    /// Returns whether this binding excludes a processor model, firmware or utility VM that `earlier` admits.
+    #[must_use]
+    pub fn tightens(&self, earlier: &Self) -> bool {
+        let is_kept = |(model, version): (&String, &String)| {
+            self.minimum_tcb
+                .get(model)
+                .is_some_and(|least| meets_tcb(version, least))
+        };
+        let has_newer_vm = matches!(
+            (&self.program, &earlier.program),
+            (Program::Container { minimum_svn: now, .. }, Program::Container { minimum_svn: before, .. }) if now > before
+        );
+        has_newer_vm || !earlier.minimum_tcb.iter().all(is_kept)
+    }
+
     /// Checks that this binding admits every node that `other` admits.
     ///
     /// # Errors
@@ -118,7 +133,17 @@ impl Program {
         }
     }
 
-    fn host_data(&self) -> &str {
+    /// Returns the launch measurement, unless the program is a container, which any endorsed utility VM can run.
+    #[must_use]
+    pub fn measurement(&self) -> Option<&str> {
+        match self {
+            Self::Image { measurement, .. } => Some(measurement),
+            Self::Container { .. } => None,
+        }
+    }
+
+    #[must_use]
+    pub fn host_data(&self) -> &str {
         let (Self::Image { host_data, .. } | Self::Container { host_data, .. }) = self;
         host_data
     }

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::{
     AttestedOrigin, CustodyChain, CustodyError, CustodyEvent, CustodyHead, CustodyPage, CustodyRecord, LEVEL, PageEntry,
 };
-use crate::tables::{CUSTODY, CUSTODY_TIP, DEPARTURES, FORMAT, ORIGINS};
+use crate::tables::{CUSTODY, CUSTODY_TIP, DEPARTURES, ORIGINS, format_level};
 
 /// Maximum number of entries in a [`CustodyPage`].
 const PAGE_ENTRIES: usize = 256;
@@ -42,8 +42,7 @@ impl CustodyTip {
 
 /// Returns whether the service is at the format [level](LEVEL) of the custody chain.
 pub fn has_level(tx: &mut Tx) -> bool {
-    let level = tx.get(FORMAT, &UNIT_KEY);
-    level.and_then(|level| std::str::from_utf8(&level).ok()?.parse().ok()) >= Some(LEVEL)
+    format_level(tx) >= Some(LEVEL)
 }
 
 /// Returns the end of the chain, which is the default value while the chain is empty.
@@ -65,6 +64,18 @@ pub fn entry(tx: &mut Tx, number: u64) -> Result<CustodyEvent, CustodyError> {
     let stored = tx.get(CUSTODY, number.to_string().as_bytes());
     let record = stored.and_then(|stored| serde_json::from_slice::<CustodyRecord>(&stored).ok());
     Ok(record.ok_or(CustodyError::InvalidEntry(number))?.event)
+}
+
+/// Returns whether the chain contains `head`, and has recorded nothing but elections since.
+///
+/// # Errors
+/// Fails if a record of the chain is invalid.
+pub fn is_current_but_for_terms(tx: &mut Tx, mut head: CustodyHead) -> Result<bool, CustodyError> {
+    let last = tip(tx)?.head;
+    while head.length < last.length && entry(tx, head.length)? == CustodyEvent::Term {
+        head = page_entry(tx, head.length)?.link(&head)?;
+    }
+    Ok(head == last)
 }
 
 /// Returns whether the service is strict (D63). Only a strict service has origins, and a handover records one.

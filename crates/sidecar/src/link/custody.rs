@@ -25,8 +25,8 @@ pub(super) enum Continuity {
     Diverges,
 }
 
-/// The custody chain that a clean room has seen. The first head is taken on trust, like the history of a service without
-/// a pinned receipt.
+/// The custody chain that a clean room has seen. Without an anchor, the first head is taken on trust, like the history
+/// of a service without a pinned receipt.
 #[derive(Debug, Default)]
 pub(super) struct KnownChain {
     /// The head after each entry since the first response, oldest first.
@@ -39,6 +39,16 @@ impl KnownChain {
     /// Returns the latest known head, which is the empty chain until the service reports one.
     pub(super) fn head(&self) -> CustodyHead {
         self.heads().last().copied().unwrap_or_default()
+    }
+
+    /// Returns whether the known chain extends the chain that ends at `head`, or is that chain.
+    pub(super) fn contains(&self, head: CustodyHead) -> bool {
+        head.length == 0 || self.heads().contains(&head)
+    }
+
+    /// Forgets every head but `first`.
+    pub(super) fn restart(&self, first: Option<CustodyHead>) {
+        *self.heads() = Vec::from_iter(first);
     }
 
     /// Checks the head that a response `reported`, and adopts it if it is new. `known` is the head at the time of the
@@ -60,8 +70,9 @@ impl KnownChain {
         if let Some(continuity) = self.compare(known, reported) {
             return Ok(continuity);
         }
-        let mut head = self.head();
-        if reported.length - head.length > MAX_NEW_ENTRIES {
+        let first = self.head();
+        let mut head = first;
+        if reported.length.saturating_sub(head.length) > MAX_NEW_ENTRIES {
             return Ok(Continuity::Diverges);
         }
         let mut new = Vec::new();
@@ -84,7 +95,12 @@ impl KnownChain {
         if head != reported {
             return Ok(Continuity::Diverges);
         }
-        self.heads().extend(new);
+        let mut heads = self.heads();
+        if heads.last() != Some(&first) {
+            // The chain was restarted while the entries were fetched.
+            return Ok(Continuity::Behind);
+        }
+        heads.extend(new);
         Ok(Continuity::Extends)
     }
 

@@ -2,8 +2,8 @@
 //! successor.
 
 use client::{
-    ClientError, Service, SignedWitnesses, Witnesses,
-    recovery::{Successor, check_ended, successor},
+    ClientError, LiveService, Service, SignedWitnesses, Witnesses,
+    recovery::{Anchor, AnchoredSuccessor, Successor, anchored_successor, check_ended, successor},
 };
 use crypto::Certificate;
 use protocol::custody::Binding;
@@ -29,21 +29,42 @@ pub(super) struct KnownIdentity {
 
 /// The service certificate to trust for the next connection.
 #[derive(Debug, Clone)]
-pub(super) struct TrustAnchor {
+pub(super) struct TrustedIdentity {
     pub(super) certificate: Certificate,
     /// The successor's URL, if the service has just handed over.
     pub(super) moved_to: Option<String>,
+    /// The proof that the anchor's signers have just recovered the service, if they have.
+    pub(super) recovered: Option<AnchoredSuccessor>,
     /// The service's members, if known.
     witnesses: Option<Witnesses>,
 }
 
 impl KnownIdentity {
-    /// Adopts `anchor` as the service identity, once its history has been checked against the pinned receipt.
-    pub(super) fn confirm(&mut self, anchor: TrustAnchor) {
-        self.certificate = Some(anchor.certificate);
-        self.witnesses = anchor.witnesses;
+    /// Adopts `trusted` as the service identity, once its history has been checked against the pinned receipt.
+    pub(super) fn confirm(&mut self, trusted: TrustedIdentity) {
+        self.certificate = Some(trusted.certificate);
+        self.witnesses = trusted.witnesses;
         self.is_outdated = false;
-        self.moved_to = anchor.moved_to.or(self.moved_to.take());
+        self.moved_to = trusted.moved_to.or(self.moved_to.take());
+    }
+
+    /// Adopts the certificate of a profile that has followed the service. Returns whether its key is new here.
+    pub(super) fn adopt(&mut self, certificate: Certificate) -> bool {
+        let is_new = self
+            .certificate
+            .as_ref()
+            .is_none_or(|known| known.spki_der() != certificate.spki_der());
+        if is_new {
+            *self = Self {
+                certificate: Some(certificate),
+                ..Self::default()
+            };
+        }
+        is_new
+    }
+
+    pub(super) fn move_to(&mut self, url: String) {
+        self.moved_to = Some(url);
     }
 
     pub(super) fn moved_to(&self) -> Option<String> {
@@ -52,6 +73,26 @@ impl KnownIdentity {
 }
 
 impl Link {
+    /// Trusts the anchor's certificate, and each later key that all of the anchor's signers have approved. The clean
+    /// room's evidence then declares the anchor to the service.
+    #[must_use]
+    pub fn with_anchor(self, anchor: Anchor) -> Self {
+        let source = self.live.into_source();
+        source.chain.restart(Some(anchor.custody()));
+        let trust = Trust::Certificate(anchor.certificate().clone());
+        Self {
+            live: LiveService::new(PinnedSource {
+                trust,
+                anchor: Some(anchor),
+                ..source
+            }),
+        }
+    }
+
+    pub(crate) fn anchor(&self) -> Option<&Anchor> {
+        self.source().anchor.as_ref()
+    }
+
     /// Sets the signed member list that a previous clean room obtained from [`Self::witnesses`].
     ///
     /// The list lets this clean room recognise the service after a recovery. It is ignored unless it verifies against
@@ -87,7 +128,7 @@ impl Link {
 impl PinnedSource {
     /// Returns the service certificate to trust: the configured or discovered certificate or, after a recovery, the
     /// successor's certificate.
-    pub(super) async fn anchor(&self) -> Result<TrustAnchor> {
+    pub(super) async fn identity_to_trust(&self) -> Result<TrustedIdentity> {
         let (known, witnesses, is_outdated) = {
             let state = self.state();
             let KnownIdentity {
@@ -101,9 +142,10 @@ impl PinnedSource {
         match &self.trust {
             Trust::Certificate(given) => {
                 let certificate = known.unwrap_or_else(|| given.clone());
-                let known = TrustAnchor {
+                let known = TrustedIdentity {
                     certificate,
                     moved_to: None,
+                    recovered: None,
                     witnesses,
                 };
                 if is_outdated {
@@ -116,21 +158,23 @@ impl PinnedSource {
                 let certificate = discovery.certificate().await?;
                 let is_other = |known: &Certificate| known.spki_der() != certificate.spki_der();
                 let Some(known) = known.filter(|known| witnesses.is_some() && is_other(known)) else {
-                    return Ok(TrustAnchor {
+                    return Ok(TrustedIdentity {
                         certificate,
                         moved_to: None,
+                        recovered: None,
                         witnesses,
                     });
                 };
-                let anchor = self
-                    .successor(TrustAnchor {
+                let trusted = self
+                    .successor(TrustedIdentity {
                         certificate: known.clone(),
                         moved_to: None,
+                        recovered: None,
                         witnesses,
                     })
                     .await?;
-                if !is_other(&anchor.certificate) || anchor.certificate == known {
-                    return Ok(anchor);
+                if !is_other(&trusted.certificate) || trusted.certificate == known {
+                    return Ok(trusted);
                 }
                 let why = "its certificate does not match the one attested by the discovery endpoint".into();
                 Err(ClientError::ServiceChanged {
@@ -146,14 +190,17 @@ impl PinnedSource {
     ///
     /// Returns `known` instead if that service still responds at any URL, because the recovered copy would then be a
     /// second, competing service.
-    async fn successor(&self, known: TrustAnchor) -> Result<TrustAnchor> {
+    async fn successor(&self, known: TrustedIdentity) -> Result<TrustedIdentity> {
         let configured = std::iter::once(&self.url).chain(&self.others);
         let mut urls: Vec<String> = configured.chain(&self.state().addresses).cloned().collect();
         urls.extend(self.state().identity.moved_to());
-        let (ended, found) = tokio::join!(
-            check_ended(&known.certificate, &urls),
-            successor(&urls, self.nodes.as_ref(), known.witnesses.as_ref())
-        );
+        let finding = async {
+            match &self.anchor {
+                Some(anchor) => Box::pin(self.follow_signers(anchor, &known, &urls)).await,
+                None => Box::pin(self.follow_members(&known, &urls)).await,
+            }
+        };
+        let (ended, found) = tokio::join!(check_ended(&known.certificate, &urls), finding);
         if let Err(ClientError::ServiceLives { url }) = ended {
             tracing::warn!(
                 url,
@@ -162,7 +209,30 @@ impl PinnedSource {
             );
             return Ok(known);
         }
-        let found = found?;
+        found
+    }
+
+    async fn follow_signers(
+        &self,
+        anchor: &Anchor,
+        known: &TrustedIdentity,
+        urls: &[String],
+    ) -> Result<TrustedIdentity> {
+        let found = anchored_successor(urls, self.nodes().as_ref(), anchor, &known.certificate).await?;
+        tracing::info!(
+            recovered = found.was_recovered(),
+            "the service has a new certificate, which the anchor's signers have approved"
+        );
+        Ok(TrustedIdentity {
+            certificate: found.certificate.clone(),
+            moved_to: found.moved_to.clone(),
+            recovered: Some(found).filter(AnchoredSuccessor::was_recovered),
+            witnesses: None,
+        })
+    }
+
+    async fn follow_members(&self, known: &TrustedIdentity, urls: &[String]) -> Result<TrustedIdentity> {
+        let found = successor(urls, self.nodes().as_ref(), known.witnesses.as_ref()).await?;
         if let Some(witnesses) = &known.witnesses
             && let Err(why) = self.check_successor(witnesses, &found)
         {
@@ -180,18 +250,20 @@ impl PinnedSource {
                 "the service was recovered or handed over, and has a new certificate"
             );
         }
-        Ok(TrustAnchor {
+        Ok(TrustedIdentity {
             certificate: found.certificate,
             moved_to: found.moved_to,
+            recovered: None,
             witnesses: Some(found.witnesses),
         })
     }
 
     /// Marks the certificate as outdated after the service has presented a different certificate. Returns whether a
-    /// replacement can be obtained, through discovery or the known members.
+    /// replacement can be obtained, through the anchor, discovery or the known members.
     pub(super) fn mark_outdated(&self) -> bool {
         let mut state = self.state();
-        state.identity.is_outdated = matches!(self.trust, Trust::Discovery(_)) || state.identity.witnesses.is_some();
+        state.identity.is_outdated =
+            self.anchor.is_some() || matches!(self.trust, Trust::Discovery(_)) || state.identity.witnesses.is_some();
         state.identity.is_outdated
     }
 
@@ -207,14 +279,14 @@ impl PinnedSource {
             );
         }
         let has_current_members = self.chain.head().length > 0;
-        if !self.is_attested && (has_current_members || self.nodes.is_some()) {
+        if !self.is_attested && (has_current_members || self.nodes().is_some()) {
             return Ok(());
         }
         let later = found.recoveries.iter().map(|recovered| recovered.binding.as_ref());
         check_bindings(known.binding.as_ref(), later).map_err(|why| {
             format!(
                 "this clean room cannot follow the service to its successor, because {why}. Start a clean room with \
-                 the new service certificate, and have it approved with `cgs policy replace`"
+                 the output of `cgs service certificate --anchor`, and have it approved with `cgs policy replace`"
             )
         })
     }

@@ -4,7 +4,7 @@ use std::ops::RangeInclusive;
 
 use attestation::EvidenceKind;
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use crypto::{Hash, PeerPublicKey, Scheme};
+use crypto::{Hash, PeerPublicKey, Scheme, anchor_pem};
 use handler::{ApiError, Caller, Input, Result};
 use protocol::{codes, json_record};
 use serde_json::Value;
@@ -87,7 +87,7 @@ impl AttestedRequest {
         let mismatch =
             |_| ApiError::bad_request(codes::SIGNATURE_MISMATCH, "Signature verification was not successful.");
         let signature = base64(self.key_section("sign").signature, "sign.signature")?;
-        let key = PeerPublicKey::from_pem(&self.public_key("sign")?).map_err(mismatch)?;
+        let key = PeerPublicKey::from_pem(anchor_pem::split(&self.public_key("sign")?).1).map_err(mismatch)?;
         key.verify(Scheme::RsaPss(Hash::Sha256), &data, &signature)
             .map_err(mismatch)?;
         handler::from_storable_json(&data).map_err(|why| {
@@ -151,7 +151,7 @@ impl AttestedRequest {
             ))
         })?;
         let bytes = base64(Some(key), &format!("{section}.publicKey"))?;
-        if bytes.len() > MAX_KEY_BYTES {
+        if anchor_pem::split(&String::from_utf8_lossy(&bytes)).1.len() > MAX_KEY_BYTES {
             return Err(invalid(format!(
                 "{section}.publicKey exceeds the limit of {MAX_KEY_BYTES} bytes."
             )));

@@ -4,7 +4,7 @@
 //! the key that wraps the response or signs the request.
 
 use attestation::{BindingError, Claims, EvidenceKind};
-use crypto::{Digest, JweRecipient, wrap};
+use crypto::{Digest, JweRecipient, anchor_pem, wrap};
 use handler::{ApiError, Caller, CallerPolicy, Input, Result};
 use kv::Tx;
 use protocol::codes;
@@ -13,6 +13,7 @@ use serde_json::Value;
 use super::{
     AttestedContext, HandlerError, VerifiedEvidence,
     admission::{self, MatchedPolicy},
+    anchors::AnchorSigners,
     caches::EvidenceKey,
     input::AttestedRequest,
     matching::{self, DelegateName, PolicyMismatch},
@@ -40,6 +41,7 @@ pub(crate) struct AdmittedRequest {
     claims: Claims,
     /// The key that the evidence binds, or `None` for [`KeyBinding::None`].
     key: Option<BoundKey>,
+    anchor_signers: Option<AnchorSigners>,
     id: Option<String>,
     /// The node's clock when the evidence met the policy, in milliseconds since the Unix epoch.
     clock: u64,
@@ -113,6 +115,7 @@ impl AttestedRequest {
     /// - 400 `VerifySnpAttestationFailed` if the evidence is invalid or meets no policy.
     /// - 400 `SoftwareNotProven` if the signed software statement is missing or is not accepted.
     /// - 403 `SoftwareWithdrawn` or `SoftwareHeld` if a party has blocked the software.
+    /// - 403 `AnchorRefused` if the evidence declares an anchor that does not protect every party.
     /// - 400 `ReportDataMismatch` if the evidence binds a different key or nonce, or if the request contains two
     ///   different keys (D8).
     pub(crate) fn verify_binding(
@@ -153,9 +156,11 @@ impl AttestedRequest {
             (None, None) => {}
         }
         self.check_single_key()?;
+        let (anchor, key) = key.as_deref().map(anchor_pem::split).unzip();
+        let anchor_signers = AnchorSigners::verify(tx, contract, anchor.unwrap_or_default())?;
         let is_by_maker = policy.software.as_ref().is_some_and(ProvenSoftware::is_signed);
         software::record_first_use(tx, contract, (kind, &claims), is_by_maker, context.now())?;
-        let key = key.map(BoundKey::Pem);
+        let key = key.map(|key| BoundKey::Pem(key.to_owned()));
         let contract = contract.to_owned();
         let evidence = proven.identity;
         let id = self.id()?;
@@ -166,6 +171,7 @@ impl AttestedRequest {
             kind,
             claims,
             key,
+            anchor_signers,
             id,
             clock: context.now(),
         })
@@ -263,6 +269,7 @@ impl AdmittedRequest {
             kind,
             claims,
             key: key.map(BoundKey::Jwk),
+            anchor_signers: None,
             id,
             clock,
         }))
@@ -295,6 +302,11 @@ impl AdmittedRequest {
     /// Returns the operator's voted name if the clean room runs on a trusted host, which no hardware protects.
     pub(crate) fn trusted_host_operator(&self) -> Option<&str> {
         self.policy.operator.as_deref()
+    }
+
+    /// Returns who decides which service the clean room follows, if it has an anchor.
+    pub(crate) fn anchor_signers(&self) -> Option<&AnchorSigners> {
+        self.anchor_signers.as_ref()
     }
 
     /// Returns the digest that identifies the evidence.

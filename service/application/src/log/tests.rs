@@ -42,6 +42,7 @@ fn sign(tx: &mut Tx, kind: &str, reason: Option<&str>, payload: &str) {
         proposal_id: Some("p"),
         reason,
         service_key: None,
+        upgrade: None,
     };
     let message = header
         .sign(Curve::P256, payload.as_bytes(), |data| key.sign(data))

@@ -16,7 +16,7 @@ use crate::{
         AttestedContext, AttestedRequest, AttestedResult, ReleasedItem, delegation, matching::DelegateName, release,
     },
     records::{self, ACCEPTED_CONTRACTS, add_some, invalid},
-    terms, trusted_host,
+    terms, trusted_host, unconfirmed_members,
 };
 
 /// Default maximum lifetime of a token, in seconds (D24).
@@ -70,6 +70,7 @@ pub fn issue_token(tx: &mut Tx, caller: &Caller, input: &Input, context: &mut At
     let verified = request.verify(tx, context, contract, Some(delegate))?;
     let mut token = TokenRequest::parse(&input.query)?;
     check_subject(tx, contract, &token.sub, context.now())?;
+    unconfirmed_members::check_contract_identity(tx, contract)?;
     if verified.trusted_host_operator().is_some() {
         token.sub = trusted_host_subject(&token.sub);
     }

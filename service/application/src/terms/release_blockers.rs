@@ -9,8 +9,8 @@ use serde_json::Value;
 
 use super::{EffectiveTerms, Lineage, Moment, Terms, effective_parties, last_signed, moment_from_clock};
 use crate::{
-    principal::is_voting_member,
-    records::{self, ACCEPTED_CONTRACTS, DocumentRecord, MEMBERS_INFO, MemberRecord, RecoveryRecord},
+    principal::is_active_voting_member,
+    records::{self, ACCEPTED_CONTRACTS, DocumentRecord, RecoveryRecord},
     software, unconfirmed_members,
 };
 
@@ -89,9 +89,18 @@ impl EffectiveTerms {
     }
 }
 
-fn is_active_voting_member(tx: &mut Tx, member: &str) -> Result<bool> {
-    let info = records::get(tx, MEMBERS_INFO, member.as_bytes())?.unwrap_or_default();
-    Ok(MemberRecord::new(&info).is_active() && is_voting_member(tx, member)?)
+/// Fails if a party of an accepted contract has not confirmed the last restart. The contract's policy may then be out of
+/// date, so not even a request that releases nothing is served.
+///
+/// # Errors
+/// 503 `ServiceResuming`, or 500 if a record is invalid.
+pub fn check_parties_present(tx: &mut Tx, contract: &str) -> Result {
+    if !tx.has(ACCEPTED_CONTRACTS, contract.as_bytes()) {
+        return Ok(());
+    }
+    let terms = Lineage::read(tx, contract)?.in_force.terms;
+    let is_party = |member: &str| terms.has_party(member) != Some(false);
+    unconfirmed_members::restart_obstacle(tx, &format!("Contract '{contract}'"), is_party)?.map_or(Ok(()), Err)
 }
 
 // Contracts that wait for their parties after a disaster recovery.

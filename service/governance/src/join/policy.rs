@@ -4,7 +4,7 @@ use crypto::sha256;
 use handler::{ApiError, Result};
 use kv::Tx;
 use ledger::tables;
-use protocol::{JsonFields, action_names, codes};
+use protocol::{JsonFields, action_names, codes, custody::Program};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::{Map, Value};
 
@@ -101,6 +101,17 @@ impl Claims {
                 self.check_firmware(tx)
             }
         }
+    }
+
+    /// Like [`Self::check`], but skips the values that identify `program`, which the members' approvals can admit.
+    ///
+    /// # Errors
+    /// See [`Self::check`].
+    pub fn check_apart_from(&self, tx: &mut Tx, program: &Program) -> Result<(), String> {
+        if program.measurement().is_none() {
+            self.check_measurement(tx)?;
+        }
+        self.check_firmware(tx)
     }
 
     /// Checks that the join policy lists the host data, or that the current join program accepted a statement about the

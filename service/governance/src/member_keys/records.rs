@@ -192,6 +192,6 @@ pub(super) fn put(tx: &mut Tx, member_id: &str, record: &KeyChange) {
     tx.put(MEMBER_KEYS, member_id.to_owned(), sorted_text(&json!(record)));
 }
 
-fn fingerprint_of(pem: &str) -> Option<String> {
+pub(super) fn fingerprint_of(pem: &str) -> Option<String> {
     Certificate::from_pem(pem).ok().map(|certificate| certificate.id())
 }

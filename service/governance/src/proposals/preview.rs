@@ -129,8 +129,9 @@ pub fn assume_accepted(
 }
 
 fn predict(tx: &mut Tx, proposal: &mut UndecidedProposal<'_, '_>, now: i64) -> Result<Prediction> {
-    let cast = proposal.count_votes(tx, None)?;
-    let missing = missing_voters(tx, &proposal.info)?;
+    let mut cast = proposal.count_votes(tx, None)?;
+    let mut missing = missing_voters(tx, &proposal.info)?;
+    missing.extend(cast.suspend(tx, &proposal.id)?);
     let mut decide = |yes: &[&String]| {
         let votes = cast.with_yes(yes.iter().copied());
         proposal.resolve(tx, &votes, now).map(|resolved| resolved.state)

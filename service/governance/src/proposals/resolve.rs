@@ -20,7 +20,7 @@ use super::{
 use crate::{
     GovernanceError, NodeEffect, ServiceContext, binding,
     custody::{self, Membership},
-    effects, members, nodes, proposals, recovery, recovery_shares,
+    effects, members, nodes, proposals, recovery, recovery_shares, resume,
     scripts::{self, ScriptFault, ScriptRequest, Scripts},
     service, signed_times, stored,
 };
@@ -43,6 +43,14 @@ pub(super) struct BallotResults {
 }
 
 impl BallotResults {
+    /// Removes the yes votes that do not count until their members have confirmed a restart, and returns those members.
+    pub(super) fn suspend(&mut self, tx: &mut Tx, proposal: &str) -> Result<Vec<String>> {
+        let mut suspended = resume::suspended_voters(tx, proposal)?;
+        suspended.retain(|member| self.votes.get(member) == Some(&true));
+        self.votes.retain(|member, _| !suspended.contains(member));
+        Ok(suspended)
+    }
+
     /// Returns a copy of these results with a yes vote added for each of `members`.
     pub(super) fn with_yes<'a>(&self, members: impl IntoIterator<Item = &'a String>) -> Self {
         let mut votes = self.clone();
@@ -145,7 +153,9 @@ impl<'a, 's> UndecidedProposal<'a, 's> {
     pub(super) fn decide(mut self, tx: &mut Tx, new_voter: Option<&str>) -> Result<DecidedRequest> {
         let now = self.context.now;
         let votes = self.count_votes(tx, new_voter)?;
-        let resolved = self.resolve(tx, &votes, now)?;
+        let mut counted = votes.clone();
+        counted.suspend(tx, &self.id)?;
+        let resolved = self.resolve(tx, &counted, now)?;
         self.info.state = resolved.state;
         waits::update_wait(
             tx,

@@ -5,7 +5,7 @@ use kv::{Tx, UNIT_KEY};
 use protocol::{
     codes,
     custody::AttestedOrigin,
-    handover::{KeyApproval, Offer},
+    handover::Offer,
     tables::{AWAITED_JOIN_POLICY, HANDOVER},
 };
 use serde_json::json;
@@ -14,7 +14,7 @@ use super::BeginInput;
 use crate::{
     GovernanceError, MEMBERS_ONLY, OPTIONS_OF_SERVICE, Result, binding, custody,
     envelope::SignedRequest,
-    key_approvals,
+    key_approvals::{self, Approval},
     service::{self, ServiceStatus},
     stored,
 };
@@ -84,9 +84,9 @@ pub fn skip_vote(tx: &mut Tx) -> Result {
 
 /// Records a member's approval of the recovered service's key. With the approval that completes a majority of the voters,
 /// the recovering node's claims enter the join policy.
-pub(crate) fn approve_key(tx: &mut Tx, signed: &SignedRequest, approval: &KeyApproval) -> Result<Output, ApiError> {
-    let is_current = binding::origin(tx)?.is_some_and(|attested| attested.origin == approval.origin);
-    if !is_current || approval.origin.previous_key.is_none() || approval.custody.is_some() {
+pub(crate) fn approve_key(tx: &mut Tx, signed: &SignedRequest, approval: &Approval) -> Result<Output, ApiError> {
+    let is_current = binding::origin(tx)?.is_some_and(|attested| attested.origin == approval.key.origin);
+    if !is_current || approval.key.origin.previous_key.is_none() || approval.key.custody.is_some() {
         return Err(ApiError::bad_request(
             codes::INVALID_INPUT,
             "The approval is not for the key of this service's latest recovery.",
@@ -97,7 +97,7 @@ pub(crate) fn approve_key(tx: &mut Tx, signed: &SignedRequest, approval: &KeyApp
     let voters = key_approvals::of_voters(tx, recovery)?;
     let given = voters
         .iter()
-        .filter(|(_, given)| given.as_ref() == Some(approval))
+        .filter(|(_, given)| given.as_ref().is_some_and(|given| given.key == approval.key))
         .count();
     if !tx.is_read_only()
         && given > voters.len() / 2

@@ -285,3 +285,29 @@ fn secret_is_carried_only_if_a_node_does_not_keep_its_key() {
     let corrupt = decrypt_carried_secret(&writes, &known(1));
     assert!(matches!(corrupt, Err(LedgerError::Malformed { .. })), "{corrupt:?}");
 }
+
+#[test]
+fn d148_service_resumes_with_a_majority_that_is_a_recovery_quorum() {
+    for (level, members, threshold, needed) in [(7, 3, 2, 2), (7, 3, 1, 2), (7, 4, 2, 3), (7, 3, 3, 3), (6, 3, 2, 3)] {
+        let mut consortium = Consortium::active(members);
+        let holder = |index| json!({"member": consortium.member(index).id, "key": "", "owner": false});
+        let holders: Vec<_> = (0..members).map(holder).collect();
+        let record = json!({"event": {"kind": "epoch", "threshold": threshold, "holders": holders}, "nonce": ""});
+        let mut tx = consortium.tx();
+        tx.put(protocol::tables::FORMAT, kv::UNIT_KEY.to_vec(), level.to_string());
+        protocol::custody::append(&mut tx, &serde_json::from_value(record).unwrap()).unwrap();
+        consortium.commit(tx);
+        restart(&mut consortium, 1);
+        for signed in 1..=members {
+            assert_eq!(sign(&mut consortium, signed - 1).completed, signed == needed);
+            let (first, last) = (&consortium.member(0).id, &consortium.member(members - 1).id);
+            let (has_resumed, is_unanimous) = (signed >= needed, signed == members);
+            let tx = &mut consortium.tx();
+            let may_write = [first, last, "user"].map(|caller: &str| check_caller(tx, caller).is_ok());
+            assert_eq!(may_write, [has_resumed, is_unanimous, has_resumed]);
+            let is_withdrawal_final =
+                [first, last, "user"].map(|caller: &str| unconfirmed_nonce(tx, caller) == Ok(None));
+            assert_eq!(is_withdrawal_final, [has_resumed, is_unanimous, is_unanimous]);
+        }
+    }
+}

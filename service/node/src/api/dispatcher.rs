@@ -401,7 +401,7 @@ impl Dispatcher {
             if route.withdraws {
                 unconfirmed_restart = resume::unconfirmed_nonce(tx, &caller.id)?;
             } else if route.requires_restart_confirmation(&caller) {
-                resume::check(tx)?;
+                check_restart(tx, &caller, input)?;
             }
             admission::check_public(&input.body)?;
             handler(tx, &caller, input)
@@ -432,7 +432,7 @@ impl Dispatcher {
         let run = |tx: &mut Tx, attested: &mut AttestedContext| {
             let caller = authn::authenticate(route.policies, credentials, tx)?;
             if route.requires_restart_confirmation(&caller) {
-                resume::check(tx)?;
+                check_restart(tx, &caller, input)?;
             }
             handler(tx, &caller, input, attested)
         };
@@ -457,6 +457,15 @@ impl Dispatcher {
         let answer = self.context.service.govern(request).await?;
         Ok(answer.into())
     }
+}
+
+/// Refuses a request until the service has resumed, and the caller and the parties of its contract have confirmed that.
+fn check_restart(tx: &mut Tx, caller: &handler::Caller, input: &Input) -> Result {
+    let has_absent_members = resume::check_caller(tx, &caller.id)?;
+    if has_absent_members {
+        application::terms::check_parties_present(tx, input.param("contractId"))?;
+    }
+    Ok(())
 }
 
 /// Returns whether a route is one that a node still serves after it has handed over.

@@ -48,7 +48,7 @@ pub(crate) use network::{JoinEndpoint, join};
 pub(crate) use process::public_recoveries;
 
 pub(crate) use restart::resume_status;
-pub(crate) use witnesses::{public_witnesses, witnesses};
+pub(crate) use witnesses::{public_witnesses, renewal, witnesses};
 
 /// A nonce for attestation evidence.
 #[derive(Debug, Serialize, JsonSchema)]

@@ -19,7 +19,7 @@ use ledger::chunk::ChunkName;
 use protocol::{
     codes,
     custody::AttestedOrigin,
-    handover::{Offer, SUCCESSOR_HEADER, Successors, WaitingSuccessor, has_handed_over},
+    handover::{ListedSuccessor, Offer, SUCCESSOR_HEADER, Successors, WaitingSuccessor, has_handed_over},
     tables::HANDOVER,
 };
 use replication::PendingTransaction;
@@ -27,10 +27,11 @@ use replication::PendingTransaction;
 use super::{
     attested::invalid_quote,
     executor::{DecisionBase, DecisionResult, Retries, StateDecision},
+    offers::Listing,
     service::NodeService,
 };
 use crate::startup::join::{
-    handover_protocol::{LedgerPart, OfferRequest, OfferResponse},
+    handover_protocol::{ApprovedJoin, LedgerPart, OfferRequest, OfferResponse},
     protocol::{JoinRequest, invalid},
 };
 
@@ -47,13 +48,13 @@ impl NodeService {
             return self.release_secret(key);
         }
         let node = JoinRequest::parse(request.node.to_string().as_bytes())?;
-        let offer = self.verify_offer(key, node, request.key).await?;
+        let (offer, is_admitted) = self.verify_offer(key, node, request.key).await?;
         let mut tx = Tx::new(self.state());
         let waiting = |why: &str| Ok(OfferResponse::Waiting { why: why.to_owned() });
-        let is_listed = self.offers().renew(&offer);
-        if handover::approved(&mut tx)?.as_ref() != Some(&offer.key.origin) {
+        let is_listed = self.offers().renew(&offer, is_admitted);
+        if !is_admitted || handover::approved(&mut tx)?.as_ref() != Some(&offer.key.origin) {
             return waiting(if is_listed {
-                "not every voting member has approved it with `cgs node replace OLD --with NEW`"
+                "not every voting member has approved it with `cgs review`"
             } else {
                 "too many other successors are waiting"
             });
@@ -74,11 +75,26 @@ impl NodeService {
         self.release_secret(key)
     }
 
-    /// Checks that the node meets the join policy, and that it generated the key that it offers.
-    async fn verify_offer(&self, key: &PublicKey, node: JoinRequest, attested: AttestedOrigin) -> Result<Offer> {
+    /// Checks that the node meets the join policy, and that it generated the key that it offers. Also returns
+    /// whether its program is admitted, which the members can still do with the terms of their approvals.
+    async fn verify_offer(
+        &self,
+        key: &PublicKey,
+        node: JoinRequest,
+        attested: AttestedOrigin,
+    ) -> Result<(Offer, bool)> {
         let claims = self.verify_applicant(key, &node).await?;
-        self.check_join_policy(&claims)?;
         let origin = &attested.origin;
+        let mut tx = Tx::new(self.state());
+        let checked = self.check_join_policy(&claims);
+        let status = handover::upgrade_status(&mut tx, origin, checked.is_ok())?;
+        match origin.binding.as_ref().filter(|_| status.is_some()) {
+            Some(binding) => claims
+                .check_apart_from(&mut tx, &binding.program)
+                .map_err(|why| ApiError::new(401, codes::INVALID_QUOTE, why))?,
+            None => checked?,
+        }
+        let is_admitted = status.is_none_or(|status| status.is_admitted);
         let is_for_this_service =
             origin.is_handover() && origin.previous_key == Some(self.identity().service_key.public().id());
         let is_own = origin.node == key.id() && origin.binding.is_some() == (claims.platform == Platform::Snp);
@@ -94,7 +110,7 @@ impl NodeService {
             if let Some(binding) = &attested.origin.binding {
                 key_origin::check_node(binding, &attested.origin.node, &node.quote_info.into())?;
             }
-            Ok::<_, String>(Offer { key: attested, url })
+            Ok::<_, String>((Offer { key: attested, url }, is_admitted))
         };
         tokio::task::spawn_blocking(verify)
             .await
@@ -102,10 +118,18 @@ impl NodeService {
             .map_err(invalid_quote)
     }
 
-    /// Returns the last ledger secret to the successor that the committed final transaction specifies. Any node can do so.
+    /// Returns the last ledger secret to the successor that the committed final transaction specifies, and refers the
+    /// nodes that were approved with it to that successor. Any node can do so.
     fn release_secret(&self, key: &PublicKey) -> Result<OfferResponse> {
         let mut tx = Tx::new(self.state());
-        let is_successor = handover::accepted_offer(&mut tx)?.is_some_and(|offer| offer.key.origin.node == key.id());
+        let accepted = handover::accepted_offer(&mut tx)?;
+        if let Some((offer, service_key)) = accepted.as_ref().zip(handover::approved_key_of(&mut tx, &key.id()))
+            && offer.key.origin.node != key.id()
+        {
+            let address = offer.url.trim_start_matches("https://").to_owned();
+            return Ok(OfferResponse::Join(ApprovedJoin { address, service_key }));
+        }
+        let is_successor = accepted.is_some_and(|offer| offer.key.origin.node == key.id());
         let Some(written) = tx.written(HANDOVER, &UNIT_KEY).filter(|_| is_successor) else {
             return Err(handed_over(tx.base()));
         };
@@ -119,12 +143,14 @@ impl NodeService {
 
     /// Lists the waiting successors.
     pub(crate) fn successors(&self, tx: &mut Tx) -> Result<Successors> {
-        let describe = |offer: Offer| {
-            Ok(WaitingSuccessor {
+        let describe = |Listing { offer, is_admitted, .. }| {
+            let upgrade = handover::upgrade_status(tx, &offer.key.origin, is_admitted)?;
+            let waiting = WaitingSuccessor {
                 awaited: handover::awaited(tx, &offer.key.origin)?,
                 obstacle: handover::obstacle(tx, &offer.key.origin)?,
                 offer,
-            })
+            };
+            Ok(ListedSuccessor { waiting, upgrade })
         };
         Ok(Successors {
             successors: self.offers().list().into_iter().map(describe).collect::<Result<_>>()?,

@@ -14,31 +14,51 @@ use supervisor::Mutex;
 const LIFETIME: Duration = Duration::from_secs(5);
 
 #[derive(Default)]
-pub(super) struct Offers(Mutex<BTreeMap<String, (Offer, Instant)>>);
+pub(super) struct Offers(Mutex<BTreeMap<String, Listing>>);
+
+#[derive(Clone)]
+pub(super) struct Listing {
+    pub(super) offer: Offer,
+    /// See [`protocol::handover::UpgradeStatus::is_admitted`].
+    pub(super) is_admitted: bool,
+    renewed: Instant,
+}
 
 impl Offers {
-    /// Adds or renews an offer. Returns `false` if too many other successors are waiting.
-    pub(super) fn renew(&self, offer: &Offer) -> bool {
+    /// Adds or renews an offer. Returns `false` if too many other successors are waiting. Programs that nobody has
+    /// admitted are counted apart, so that they cannot crowd out the others.
+    pub(super) fn renew(&self, offer: &Offer, is_admitted: bool) -> bool {
         let mut offers = self.0.lock();
         let node = &offer.key.origin.node;
-        offers.retain(|id, (_, at)| id != node && at.elapsed() < LIFETIME);
-        let has_room = offers.len() < MAX_PENDING;
+        offers.retain(|id, listing| id != node && listing.renewed.elapsed() < LIFETIME);
+        let has_room = offers
+            .values()
+            .filter(|listing| listing.is_admitted == is_admitted)
+            .count()
+            < MAX_PENDING;
         if has_room {
-            offers.insert(node.clone(), (offer.clone(), Instant::now()));
+            offers.insert(
+                node.clone(),
+                Listing {
+                    offer: offer.clone(),
+                    is_admitted,
+                    renewed: Instant::now(),
+                },
+            );
         }
         has_room
     }
 
     /// Keeps the offer of a successor that is copying the ledger.
     pub(super) fn touch(&self, node: &str) {
-        if let Some((_, at)) = self.0.lock().get_mut(node) {
-            *at = Instant::now();
+        if let Some(listing) = self.0.lock().get_mut(node) {
+            listing.renewed = Instant::now();
         }
     }
 
-    pub(super) fn list(&self) -> Vec<Offer> {
+    pub(super) fn list(&self) -> Vec<Listing> {
         let offers = self.0.lock();
-        let current = offers.values().filter(|(_, at)| at.elapsed() < LIFETIME);
-        current.map(|(offer, _)| offer.clone()).collect()
+        let current = offers.values().filter(|listing| listing.renewed.elapsed() < LIFETIME);
+        current.cloned().collect()
     }
 }

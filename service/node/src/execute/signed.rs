@@ -136,7 +136,7 @@ impl Governance {
         let ledger_secret = match follow_up {
             Some(FollowUp::ReadPrivateTables(ledger_secret)) => Some(ledger_secret),
             Some(FollowUp::ResumeConfirmed) => {
-                tracing::info!(%tx_id, "all members have confirmed the restart; the service is fully available again");
+                tracing::info!(%tx_id, "enough members have confirmed the restart; the service has resumed");
                 None
             }
             None => None,

@@ -1,6 +1,7 @@
 //! Joins a running service: attests this node, waits until it is trusted, and receives the service keys.
 
 mod client;
+mod follow;
 pub(crate) mod handover_protocol;
 mod member;
 pub(crate) mod protocol;
@@ -40,6 +41,7 @@ use crate::{
     },
 };
 use client::{Client, Failure};
+use handover_protocol::ApprovedJoin;
 use protocol::{
     Addresses, CoseClaims, JOIN_PATH, JoinRequest, JoinResponse, LedgerSecret, NONCE_PATH, NetworkInfo, NonceResponse,
     Peer,
@@ -133,9 +135,16 @@ impl<'a> Applicant<'a> {
     /// nonce is valid only once. `living` is the address of a node that is known to be responding, if any. Returns `None`
     /// if the service key is bound to another program.
     ///
+    /// `approved` replaces the fresh keys. This process must have generated it, because a nonce states that the key has
+    /// never been stored (D83).
+    ///
     /// # Errors
     /// Returns [`NodeError::Join`] if the service rejects the node.
-    pub(crate) async fn join(&self, living: Option<String>) -> Result<Option<Admission>> {
+    pub(crate) async fn join(
+        &self,
+        living: Option<String>,
+        approved: Option<&SigningKey>,
+    ) -> Result<Option<Admission>> {
         let command = self.command;
         let mut log = ProgressLog::default();
         let mut targets = Targets::new(command, living);
@@ -152,7 +161,7 @@ impl<'a> Applicant<'a> {
                 }
             };
             targets.refresh(&mut anonymous).await;
-            let candidate = self.candidate(nonce).await?;
+            let candidate = self.candidate(approved, nonce).await?;
             let identity = Some((&candidate.key, &candidate.self_signed));
             let mut client = Client::new(&address, command.follow_redirect, &self.service, identity)?;
             let answer = client
@@ -177,12 +186,42 @@ impl<'a> Applicant<'a> {
         }
     }
 
-    /// Generates a node key and obtains evidence for it.
-    async fn candidate(&self, nonce: Option<[u8; 32]>) -> Result<Candidate> {
+    /// Joins the successor, with the node key that the members have approved.
+    async fn join_successor(&self, successor: ApprovedJoin, key: &SigningKey) -> Result<Admission> {
+        let ApprovedJoin { address, service_key } = successor;
+        let mut log = ProgressLog::default();
+        let service = loop {
+            if let Some(service) = client::fetch_certificate(&address, &service_key).await? {
+                break service;
+            }
+            log.note(&format!("waiting for the successor at {address} to open the service"));
+            tokio::time::sleep(self.command.retry_timeout).await;
+        };
+        let command = Join {
+            target_rpc_address: address.clone(),
+            ..self.command.clone()
+        };
+        let applicant = Applicant {
+            command: &command,
+            service,
+            names: self.names.clone(),
+            guest: self.guest.clone(),
+            now: crate::clock::now(),
+            ..*self
+        };
+        let why = "the successor's key does not admit this node".into();
+        applicant
+            .join(None, Some(key))
+            .await?
+            .ok_or(NodeError::Join { address, why })
+    }
+
+    /// Obtains evidence for a node key, which is generated unless one is `approved`.
+    async fn candidate(&self, approved: Option<&SigningKey>, nonce: Option<[u8; 32]>) -> Result<Candidate> {
         let config = self.config;
         let attested = match &self.guest {
             None => None,
-            Some(guest) => Some(guest.attest(config, None, nonce.as_ref()).await?),
+            Some(guest) => Some(guest.attest(config, approved, nonce.as_ref()).await?),
         };
         let key = match &attested {
             None => SigningKey::generate(config.node_certificate.curve)?,

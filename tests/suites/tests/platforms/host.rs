@@ -18,13 +18,17 @@ const SET_UP: &str = r#"ip link set lo up && mount --bind "$0" /etc/hosts && exe
 const HOSTS: &str = "127.0.0.1 localhost kdsintf.amd.com\n";
 const CONTRACT: &str = "/app/contracts/c";
 
+pub fn is_isolated() -> bool {
+    std::env::var_os(IS_ISOLATED).is_some()
+}
+
 /// Runs the calling test in a new process, in a network namespace that has only a loopback interface. `test` must be a
 /// closure in the test function itself.
 pub fn isolated<F: AsyncFnOnce(Host) -> Result<()>>(test: F) -> Result<()> {
     let path = std::any::type_name::<F>().trim_end_matches("::{{closure}}");
     let (_, name) = path.split_once("::").ok_or("the test has no module path")?;
     let scratch_name = name.replace("::", "-");
-    if std::env::var_os(IS_ISOLATED).is_some() {
+    if is_isolated() {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         return runtime.block_on(test(Host::new(scratch(&format!("{scratch_name}/host"))?)?));
     }

@@ -65,7 +65,7 @@ pub(crate) fn assert_refuses_program(room: &Sidecar, measurement: &str) -> Resul
 }
 
 /// Runs the recovery drill that a handover requires, and signs the waiting successor's key.
-async fn approve_successor(node: &Node, member: &Member, key: &RecoveryKey) -> Result<()> {
+pub(crate) async fn approve_successor(node: &Node, member: &Member, key: &RecoveryKey) -> Result<()> {
     let api = node.api(Some(member))?;
     let id = &member.id;
     let get = async |path: &str| -> Result<Value> { api.get(path).await?.expect_status(200)?.json() };

@@ -59,6 +59,9 @@ pub(crate) struct GenerateArgs {
     /// URL that clean rooms use to reach the service [default: the URL in your profile]
     #[arg(long, value_name = "URL")]
     endpoint: Option<String>,
+    /// Anchor the clean room in the contract's parties, so that it follows upgrades and recoveries
+    #[arg(long)]
+    anchor: bool,
     /// Propose the template and the attestation policy
     #[arg(long)]
     propose: bool,
@@ -70,6 +73,11 @@ pub(super) async fn run(args: &GenerateArgs, session: &Session, context: &Contex
     // Resolve the query engine's images first, so that the user is not asked to download Azure's release files only to
     // hit an error about the images afterwards.
     let images = args.answers.images()?;
+    if args.anchor && images.is_none() && !args.images.is_given() {
+        return Err(argument!(
+            "--anchor needs the cgs sidecar, but this deployment uses Azure's, which ignores anchors"
+        ));
+    }
     let release = if args.images.is_given() {
         None
     } else {
@@ -90,11 +98,17 @@ pub(super) async fn run(args: &GenerateArgs, session: &Session, context: &Contex
             contract.state
         ));
     }
+    let certificate = match args.anchor {
+        true => crate::support::anchor::create(Some(&args.contract), session, context)
+            .await?
+            .to_pem(),
+        false => connection.service().to_pem(),
+    };
     let order = GenerateInput {
         contract: &args.contract,
         data: &contract.data,
         endpoint,
-        certificate: &connection.service().to_pem(),
+        certificate: &certificate,
     };
     let generated = match &release {
         Some(release) => match args.answers.generate(&order, images.as_ref(), release, context)? {
@@ -174,6 +188,7 @@ fn warn(
         accepted_policy: None,
         service: Some(Service {
             urls: &urls,
+            custody: None,
             certificate: connection.service(),
         }),
         release: Some(release),

@@ -2,13 +2,14 @@
 
 use std::{collections::BTreeSet, path::PathBuf};
 
+use cli_support::key_files;
 use client::Action;
 use crypto::{shell_path, shell_word};
 use measurement::machines::{GuestImage, GuestRole, PortForward, QemuLaunch};
 use serde_json::{Map, Value, json};
 use toolkit::{
     error::{CliError, Result, argument},
-    files, key_files,
+    files,
 };
 use workflows::{jobs::Lock, policy_change::PolicyChange};
 
@@ -60,7 +61,7 @@ pub(crate) struct GuestArgs {
     /// Forward a TCP port of the host to a node; can be repeated. ADDRESS defaults to 127.0.0.1 [default: 8080:8080]
     #[arg(long, value_name = "[ADDRESS:]PORT:GUEST_PORT")]
     forward: Vec<PortForward>,
-    /// Certificate of the service that a clean room is bound to
+    /// Certificate of the service that a clean room is bound to, with its anchor if it has one
     #[arg(long, value_name = "FILE", requires = "contract")]
     service_cert: Option<PathBuf>,
     /// Contract that a clean room is bound to
@@ -162,10 +163,14 @@ impl GuestArgs {
                     "--forward applies only to nodes, because a clean room accepts no connections"
                 ));
             }
-            (_, Some((file, contract))) => Some(cgs_init::host_data(
-                &key_files::read_service_certificate(file)?,
-                contract,
-            )),
+            (_, Some((file, contract))) => {
+                let (certificate, anchor) = key_files::of_clean_room(file)?;
+                Some(cgs_init::host_data(
+                    &certificate,
+                    anchor.map(|anchor| anchor.block()).as_deref(),
+                    contract,
+                ))
+            }
         };
         Ok(QemuLaunch {
             processors: self.processors,

@@ -18,8 +18,8 @@ use crate::{
 ///
 /// During a restart, the host could restore an older disk or start a second copy of the service. In the
 /// `witnessed` resume mode, the service therefore blocks key releases and application changes until
-/// every voting member has confirmed the restart. A member agent (`cgs agent`) confirms restarts
-/// automatically.
+/// enough members to recover it have confirmed the restart. Your own data and contracts wait for you.
+/// A member agent (`cgs agent`) confirms restarts automatically.
 ///
 /// This command signs only if the ledger contains the last transaction that your profile saw before the
 /// restart. Otherwise, it reports the missing transaction and exits with code 11. You can confirm a

@@ -14,6 +14,9 @@ use toolkit::{
 
 use crate::context::{Context, Session};
 
+/// The age in seconds at which another command repeats a drill.
+const DRILL_INTERVAL: i64 = 330 * 86_400;
+
 /// Run a recovery drill to prove that you can decrypt your recovery share
 ///
 /// Run this command once a year and after every key change, on the machine that stores your recovery
@@ -42,8 +45,8 @@ pub(super) async fn run(args: &MemberRehearseArgs, context: &Context) -> Result 
         .await
 }
 
-/// Runs the caller's first drill, unless it has run one or has no share yet.
-pub(crate) async fn first(session: &Session, context: &Context) -> Result {
+/// Runs the caller's drill, unless it has recently run one or has no share yet.
+pub(crate) async fn if_due(session: &Session, context: &Context) -> Result {
     with_shared_reads(Box::pin(async {
         // The drill itself fetches the share again if this request fails.
         let (recoveries, members, is_open, _) = tokio::join!(
@@ -54,7 +57,8 @@ pub(crate) async fn first(session: &Session, context: &Context) -> Result {
         );
         let done = recoveries?.rehearsals;
         let me = members?.into_iter().find(|member| session.me() == Some(&member.id));
-        if me.is_some_and(|me| me.holds_share() && !done.contains_key(&me.id)) && is_open? {
+        let is_due = |id: &str| done.get(id).is_none_or(|at| *at < client::now() - DRILL_INTERVAL);
+        if me.is_some_and(|me| me.holds_share() && is_due(&me.id)) && is_open? {
             drill(None, session, context).await?;
         }
         Ok(())

@@ -66,7 +66,7 @@ pub(crate) struct NodeInitArgs {
     /// The certificate of the service to join [default: the certificate in your profile]
     #[arg(long, value_name = "FILE", requires = "join")]
     service_cert: Option<PathBuf>,
-    /// Take over the service with a new key instead of joining it, which makes the service strict
+    /// Wait to take over the service with a new key, in an upgrade or to make the service strict
     #[arg(long, requires = "join")]
     successor: bool,
     /// Make the node refuse to start outside an SEV-SNP guest

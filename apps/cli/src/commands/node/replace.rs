@@ -31,7 +31,7 @@ use crate::{
 /// A strict service's key never leaves its program, so a node with another program waits as a successor.
 /// Every voting member then runs this command, which checks the successor against the profile and signs
 /// its new key. The successor replaces all nodes after a short outage, and has a new service certificate.
-/// A handover leaves the old values in the join policy.
+/// `cgs review` does this too, and also updates the join policy and admits the other waiting nodes.
 ///
 ///   cgs node replace 9b1c04                         # use the pending node, or wait for one
 ///   cgs node replace 9b1c04 --with 77aa01
@@ -76,12 +76,7 @@ pub(super) async fn run(args: &NodeReplaceArgs, context: &Context) -> Result {
             let node = &successor.offer.key.origin.node;
             let value = json!({ "replaced": old.id, "by": node, "handover": true });
             return context.show(&value, || {
-                format!(
-                    "node {} has taken over the service, and your profile trusts its new certificate. Keep an old node \
-                     running until all clients have followed\nnext: {}",
-                    short(node),
-                    context.command("service backup DIRECTORY")
-                )
+                handover::completion(node, &context.command("service backup DIRECTORY"))
             });
         }
     };

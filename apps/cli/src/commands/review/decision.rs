@@ -12,6 +12,7 @@ use super::{
     document::ProposedDocument,
     proposal::OpenProposal,
     result::{PendingResult, ResultFiles},
+    upgrade::{UpgradeArgs, WaitingUpgrade},
 };
 use crate::context::{Context, Session};
 
@@ -28,6 +29,7 @@ pub(super) enum Decision {
     Document(Box<ProposedDocument>),
     Result(Box<PendingResult>),
     CarryOver(Box<CarriedItem>),
+    Upgrade(Box<WaitingUpgrade>),
 }
 
 impl Verdict {
@@ -58,12 +60,14 @@ impl Decision {
         contract: Option<&str>,
         subject: &Subject,
         files: ResultFiles,
+        upgrade: &UpgradeArgs,
         session: &Session,
     ) -> Result<Self> {
         let contract = contract.unwrap_or_default();
         Ok(match subject {
             Subject::Proposal(id) => Self::Proposal(Box::pin(OpenProposal::load(id, session)).await?.into()),
             Subject::Document(id) => Self::Document(Box::pin(ProposedDocument::load(id, session)).await?.into()),
+            Subject::Upgrade(id) => Self::Upgrade(Box::pin(WaitingUpgrade::load(id, upgrade, session)).await?.into()),
             Subject::Result(id) => Self::Result(
                 Box::pin(PendingResult::load(contract, id, files, session))
                     .await?
@@ -83,6 +87,7 @@ impl Decision {
             Self::Document(document) => document.kind(),
             Self::Result(_) => "result",
             Self::CarryOver(_) => "carryOver",
+            Self::Upgrade(_) => "upgrade",
         }
     }
 
@@ -93,6 +98,7 @@ impl Decision {
             Self::Document(document) => &document.headline,
             Self::Result(result) => &result.headline,
             Self::CarryOver(item) => &item.headline,
+            Self::Upgrade(upgrade) => &upgrade.headline,
         }
     }
 
@@ -102,6 +108,7 @@ impl Decision {
             Self::Document(document) => document.digest(),
             Self::Result(result) => result.digest(),
             Self::CarryOver(item) => &item.digest,
+            Self::Upgrade(upgrade) => &upgrade.digest,
         }
     }
 
@@ -117,6 +124,7 @@ impl Decision {
             Self::Document(document) => document.show(session, context)?,
             Self::Result(result) => return result.show(session, context).await,
             Self::CarryOver(item) => item.show(context)?,
+            Self::Upgrade(upgrade) => return upgrade.show(session, context).await,
         }
         Ok(true)
     }
@@ -140,6 +148,7 @@ impl Decision {
     pub(super) async fn ask(&self, can_approve: bool, session: &Session, context: &Context) -> Result<Option<Verdict>> {
         let answer = match can_approve {
             true => confirmation::ask_decision("Your decision", "approve", "reject")?,
+            false if !self.can_be_rejected() => None,
             false => {
                 let answer = confirmation::ask_line("Your decision: type reject, or press Enter to decide later:")?;
                 answer
@@ -163,11 +172,16 @@ impl Decision {
         )))
     }
 
+    /// Returns whether the service records a rejection.
+    pub(super) fn can_be_rejected(&self) -> bool {
+        !matches!(self, Self::Upgrade(_))
+    }
+
     fn takes_reason(&self) -> bool {
         match self {
             Self::Proposal(_) | Self::Result(_) => true,
             Self::Document(document) => document.is_job(),
-            Self::CarryOver(_) => false,
+            Self::CarryOver(_) | Self::Upgrade(_) => false,
         }
     }
 
@@ -181,6 +195,12 @@ impl Decision {
             Self::Proposal(proposal) => {
                 return Box::pin(proposal.vote(verdict.ballot(), reason, session, context)).await;
             }
+            Self::Upgrade(upgrade) if *verdict == Verdict::Approve => {
+                return Box::pin(upgrade.approve(session, context)).await;
+            }
+            Self::Upgrade(_) => bail!(
+                "nothing was signed. The upgrade cannot happen without you, so ask the operator to stop its nodes"
+            ),
             Self::Document(document) => Box::pin(document.sign(verdict.ballot(), reason, session, context)).await?,
             Self::Result(result) => Box::pin(result.sign(verdict.ballot(), reason, session, context)).await?,
             Self::CarryOver(item) => Box::pin(item.sign(verdict.ballot(), session, context)).await?,

@@ -6,11 +6,12 @@
 use std::{
     net::{Ipv4Addr, SocketAddr},
     pin::pin,
+    sync::Arc,
     time::Duration,
 };
 
 use cgs_sidecar::{EvidenceArgs, LocalApi, LocalApiArgs};
-use client::{Profiles, Service, pin::Pin};
+use client::{ClientError, PinPolicy, ProfileWatch, Profiles, Service, pin::Pin};
 use crypto::shell_word;
 use process::{
     environment::unless_empty,
@@ -47,7 +48,8 @@ const LOG_FILTER: &str = "warn";
 ///
 /// With only a contract, it runs the job runner or the query engine, as the contract says, on the
 /// encrypted files in the current directory. It uses the key from `cgs contract propose --host-here` if
-/// the contract admits only trusted hosts, and stops when the contract is replaced.
+/// the contract admits only trusted hosts, only warns about unavailable data, and stops when the contract
+/// is replaced. A running clean room accepts each upgrade, recovery and rollback that the profile accepts.
 ///
 ///   cgs room run study
 ///
@@ -171,7 +173,7 @@ pub(super) async fn run(args: &RunArgs, context: &Context) -> Result {
             let stop = signals.stop.clone();
             let watching = async {
                 if args.workload.is_implied() {
-                    wait_for_replacement(&args.contract, &service, context).await;
+                    wait_for_replacement(&args.contract, service, context).await;
                     stop.notify_one();
                 }
                 std::future::pending().await
@@ -199,15 +201,20 @@ pub(super) async fn run(args: &RunArgs, context: &Context) -> Result {
 }
 
 /// Waits until the contract has been replaced, and says how to continue. The workload itself reports an outage.
-async fn wait_for_replacement(contract: &str, service: &Service, context: &Context) {
+async fn wait_for_replacement(contract: &str, mut service: Arc<Service>, context: &Context) {
     loop {
         tokio::time::sleep(REPLACEMENT_INTERVAL).await;
-        if let Some(next) = service
-            .contract_terms(contract)
-            .await
-            .ok()
-            .and_then(|terms| terms.replaced_by)
+        let terms = service.contract_terms(contract).await;
+        if terms
+            .as_ref()
+            .is_err_and(|why| !matches!(why, ClientError::Refused { .. }))
+            && let Ok(profile) = context.active_profile()
+            && let Ok(reopened) = Box::pin(Service::open(profile.profiles, &profile.name, PinPolicy::Enforce)).await
         {
+            // The service may have a new key or address.
+            service = Arc::new(reopened);
+        }
+        if let Some(next) = terms.ok().and_then(|terms| terms.replaced_by) {
             let command = context.command(&format!("room run {}", shell_word(&next)));
             return context.note(one_line(&format!(
                 "{contract} has been replaced. To continue, run: {command}"
@@ -222,7 +229,10 @@ fn link(session: &Session, context: &Context) -> Result<Link> {
     let others: Vec<String> = connection.urls().map(str::to_owned).collect();
     let trust = Trust::Certificate(connection.service().clone());
     let pin = context.profiles()?.pin(&session.profile)?;
-    let link = Link::new(connection.url(), trust, pin)?.also_at(&others)?;
+    let watch = ProfileWatch::new(context.profiles()?, &session.profile)?;
+    let link = Link::new(connection.url(), trust, pin)?
+        .also_at(&others)?
+        .following(watch);
     Ok(match connection.required() {
         Some(policy) => link.requiring(policy.clone()),
         None => link,

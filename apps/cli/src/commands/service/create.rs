@@ -120,7 +120,7 @@ pub(super) async fn run(args: &ServiceCreateArgs, context: &Context) -> Result {
         activate::complete_spare_key(session, &quiet).await?;
         open::run(session, &quiet).await?;
         wait_until_open(session, CliError::Usage).await?;
-        rehearse::first(session, &quiet).await?;
+        rehearse::if_due(session, &quiet).await?;
         Ok(session.connection().service().id())
     });
     let fingerprint = Box::pin(opening).await.inspect_err(hint)?;

@@ -18,6 +18,7 @@ use crate::{
     records::{JsonFields, RecordedRelease},
     secrets, software,
     terms::{self, Lineage, departures},
+    unconfirmed_members,
     uptime::Instant,
 };
 
@@ -59,6 +60,11 @@ pub fn inconsistency(tx: &mut Tx, contract: &str, record: &Value) -> Result<Opti
     }
     if ["secret", RENEWAL_KIND].contains(&kind)
         && let Some(why) = secrets::owner_obstacle(tx, item)?.or_else(|| departures::removed_owner(tx, item))
+    {
+        return Ok(Some(why.message));
+    }
+    if kind == "token"
+        && let Err(why) = unconfirmed_members::check_contract_identity(tx, contract)
     {
         return Ok(Some(why.message));
     }

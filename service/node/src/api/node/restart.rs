@@ -55,8 +55,12 @@ fn describe_confirmation(confirmation: Confirmation) -> Value {
         counter,
         statement,
         awaited,
+        absent,
         leaving,
         signed,
     } = confirmation;
-    json!({ "counter": counter, "statement": statement, "awaited": awaited, "leaving": leaving, "signed": signed })
+    json!({
+        "counter": counter, "statement": statement, "awaited": awaited, "absent": absent, "leaving": leaving,
+        "signed": signed,
+    })
 }

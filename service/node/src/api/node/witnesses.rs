@@ -41,6 +41,13 @@ pub(crate) fn public_witnesses(context: &NodeContext, _: &Input) -> HandlerResul
     sign_witnesses(context, false).map(ApiReply::untyped)
 }
 
+/// `GET /node/service/renewals/{memberId}/{digest}`: returns the proof that a listed member has a new certificate.
+pub(crate) fn renewal(context: &NodeContext, input: &Input) -> HandlerResult<protocol::anchor::Renewal> {
+    let mut tx = context.committed_tx();
+    let renewal = governance::member_keys::renewal(&mut tx, input.param("memberId"), input.param("digest"))?;
+    with_tx_id(json(&renewal), &tx)
+}
+
 fn sign_witnesses(context: &NodeContext, with_names: bool) -> HandlerResult<Witnesses> {
     let mut tx = context.committed_tx();
     let node = context.service.node();

@@ -470,6 +470,10 @@ pub(super) static NODE_ROUTES: LazyLock<Vec<ApiRoute>> = LazyLock::new(|| {
                 "Returns the list of active members, signed by this node. Clients use the list to recognise a \
                  recovered service.",
             ),
+        json("/service/renewals/{memberId}/{digest}", node::renewal)
+            .public()
+            .errors(&[404])
+            .summary("Returns the signed request that renewed the member's certificate with this SHA-256 digest."),
         ApiRoute::new(NODE, Get, "/service/resume", RouteHandler::Waiting(node::resume_status))
             .guarantee(Guarantee::Ledger)
             .query(&["seen"])

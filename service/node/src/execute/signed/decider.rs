@@ -87,7 +87,7 @@ pub(super) enum FollowUp {
     /// The members have submitted enough recovery shares. Carries the last ledger secret from before the recovery,
     /// reconstructed from those shares.
     ReadPrivateTables(AesKey),
-    /// All members have confirmed the restart.
+    /// Enough members have confirmed the restart.
     ResumeConfirmed,
 }
 

@@ -168,7 +168,7 @@ fn propose(
     };
     admission::check_public(&signed.payload)?;
     if write_drafts(tx, &author, proposal)? {
-        resume::check(tx)?;
+        resume::check_caller(tx, &signed.member_id)?;
     }
     admission::check_proposal(tx, proposal)?;
     let validated = admit(tx, &signed, proposal, &PersonalData::default(), scripts)?;

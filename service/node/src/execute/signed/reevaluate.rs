@@ -59,7 +59,8 @@ fn last_change(state: &State, known: u64) -> Option<u64> {
 /// Returns whether the resolution of open proposals may depend on `table`.
 fn affects_resolution(table: &str) -> bool {
     let Some(name) = table.strip_prefix(GOVERNANCE_TABLE_PREFIX) else {
-        return false;
+        // A member's earlier votes count again once it has confirmed a restart.
+        return table == protocol::tables::RESUME_WITNESSES;
     };
     let mut own = protocol::shipped_actions()
         .values()

@@ -85,8 +85,6 @@ impl Client {
         service: &Certificate,
         identity: Option<(&SigningKey, &Certificate)>,
     ) -> Result<Self, NodeError> {
-        let failed = |why: rustls::Error| NodeError::Tls(why.into());
-        let provider = Arc::new(aws_lc_rs::default_provider());
         // Checking the issuer is enough, because the service issues certificates only to its nodes. Validity dates are
         // not checked, because the host controls the clock.
         let service = service.clone();
@@ -98,7 +96,18 @@ impl Client {
                 .and_then(|node| node.verify_issued_by(&service).ok())
                 .ok_or_else(|| CertificateError::UnknownIssuer.into())
         };
-        let verifier = Arc::new(PeerVerifier::for_server_certs(&provider, is_issued));
+        Self::with_check(address, follows_redirects, identity, is_issued)
+    }
+
+    fn with_check(
+        address: &str,
+        follows_redirects: bool,
+        identity: Option<(&SigningKey, &Certificate)>,
+        check: impl Fn(&PresentedServer<'_>) -> Result<(), rustls::Error> + Send + Sync + 'static,
+    ) -> Result<Self, NodeError> {
+        let failed = |why: rustls::Error| NodeError::Tls(why.into());
+        let provider = Arc::new(aws_lc_rs::default_provider());
+        let verifier = Arc::new(PeerVerifier::for_server_certs(&provider, check));
         let builder = ClientConfig::builder_with_provider(provider)
             .with_protocol_versions(&[&TLS13])
             .map_err(failed)?
@@ -223,6 +232,21 @@ impl Client {
             Failure::unavailable(format!("TLS: {why}"))
         })
     }
+}
+
+/// Returns the service certificate that the node at `address` reports, if its key has the ID `key`. That ID makes it
+/// unnecessary to authenticate the node.
+pub(super) async fn fetch_certificate(address: &str, key: &str) -> Result<Option<Certificate>, NodeError> {
+    let mut client = Client::with_check(address, false, None, |_| Ok(()))?;
+    let network: Value = client
+        .send(Method::GET, "/node/network", None)
+        .await
+        .unwrap_or_default();
+    let certificate = network
+        .get("service_certificate")
+        .and_then(Value::as_str)
+        .and_then(|pem| Certificate::from_pem(pem).ok());
+    Ok(certificate.filter(|certificate| certificate.public_key().is_ok_and(|found| found.id() == key)))
 }
 
 async fn collect(response: Response<Incoming>) -> Result<(StatusCode, Option<String>, Bytes)> {

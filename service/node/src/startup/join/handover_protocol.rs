@@ -34,6 +34,17 @@ pub(crate) enum OfferResponse {
         /// The last ledger secret, hex-encoded.
         secret: String,
     },
+    /// Another node has taken over, and the members have approved this node with it.
+    Join(ApprovedJoin),
+}
+
+/// The successor that a waiting node can join without a vote.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct ApprovedJoin {
+    /// The successor's `host:port`.
+    pub(crate) address: String,
+    /// The ID of the successor's service key.
+    pub(crate) service_key: String,
 }
 
 /// The response to `GET /node/handover/ledger`.

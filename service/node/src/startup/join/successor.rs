@@ -18,9 +18,10 @@ use serde_json::{Value, json};
 use tokio::{task::JoinHandle, time::sleep};
 
 use super::{
-    Applicant, Candidate, ProgressLog, Targets,
+    Admission, Applicant, Candidate, ProgressLog, Targets,
     client::{Client, Failure},
-    handover_protocol::{LEDGER_PATH, LedgerPart, OFFER_PATH, OfferRequest, OfferResponse},
+    follow::follow,
+    handover_protocol::{ApprovedJoin, LEDGER_PATH, LedgerPart, OFFER_PATH, OfferRequest, OfferResponse},
 };
 use crate::{
     NodeError, Result, clock,
@@ -41,7 +42,8 @@ const STAGING: &str = "handover.tmp";
 /// Validity of the new service certificate, unless the members allow less.
 const CERTIFICATE_DAYS: u32 = 365;
 
-/// Offers to take over the service, and returns once this node has committed the first transaction under its own key.
+/// Offers to take over the service, and returns once this node has committed the first transaction under its own key, or
+/// has joined the successor with which the members approved it.
 pub(super) async fn start(
     mut plan: Plan<'_>,
     applicant: &Applicant<'_>,
@@ -63,7 +65,7 @@ pub(super) async fn start(
         attested,
         request,
         ..
-    } = applicant.candidate(None).await?;
+    } = applicant.candidate(None, None).await?;
     plan.attested = attested;
     let previous = Predecessor {
         key: applicant.service.public_key()?.id(),
@@ -95,13 +97,22 @@ pub(super) async fn start(
     directories::create_parents(&*disk, &config.snapshots.directory)?;
     create::service_data(config)?;
     let keystore = plan.new_keystore(&disk)?;
-    let secret = session
+    let outcome = session
         .negotiate(OfferRequest {
             node: json!(request),
             key: origin,
             ready: false,
         })
         .await?;
+    let secret = match outcome {
+        Outcome::TakeOver(secret) => secret,
+        Outcome::Join(successor) => {
+            session.copy.discard()?;
+            let Admission { attested, keys } = applicant.join_successor(successor, &key).await?;
+            drop((lock, keystore));
+            return follow(Plan { attested, ..plan }, machine, keys, build_digest).await;
+        }
+    };
     session.copy.install()?;
     tracing::info!("stored the complete ledger");
 
@@ -140,6 +151,13 @@ pub(super) async fn start(
     })
 }
 
+/// How a node's wait ends.
+enum Outcome {
+    /// The copy is complete, and this is its last ledger secret.
+    TakeOver(AesKey),
+    Join(ApprovedJoin),
+}
+
 /// A successor's connection to the service.
 struct Session<'a> {
     applicant: &'a Applicant<'a>,
@@ -150,8 +168,8 @@ struct Session<'a> {
 }
 
 impl Session<'_> {
-    /// Repeats the offer until the service has handed over and the copy is complete. Returns the last ledger secret.
-    async fn negotiate(&mut self, mut offer: OfferRequest) -> Result<AesKey> {
+    /// Repeats the offer until the service has handed over.
+    async fn negotiate(&mut self, mut offer: OfferRequest) -> Result<Outcome> {
         loop {
             self.targets.refresh(&mut self.client).await;
             match self.send(Method::POST, OFFER_PATH, Some(&json!(offer))).await? {
@@ -163,6 +181,7 @@ impl Session<'_> {
                         .note(&format!("node {node} waits as a successor, because {why}"));
                     sleep(OFFER_INTERVAL).await;
                 }
+                Some(OfferResponse::Join(successor)) => return Ok(Outcome::Join(successor)),
                 Some(OfferResponse::Approved) => {
                     tracing::info!("the members have approved this successor; copying the ledger");
                     while self.copy_chunk().await? {}
@@ -190,7 +209,7 @@ impl Session<'_> {
                             sleep(OFFER_INTERVAL).await;
                         }
                     }
-                    return Ok(AesKey::from_bytes(*bytes)?);
+                    return Ok(Outcome::TakeOver(AesKey::from_bytes(*bytes)?));
                 }
             }
         }
@@ -298,6 +317,10 @@ impl LedgerCopy {
         }
         self.disk
             .sync_dir(&self.directory, "names of the copied ledger chunks")?;
+        self.discard()
+    }
+
+    fn discard(&self) -> Result {
         self.clear_staging()?;
         // An empty directory that stays behind is harmless.
         let _ = fs::remove_dir(self.staging());

@@ -26,7 +26,7 @@ async fn write(strict: &StrictService<'_>, node: &Node, name: &str) -> Result<()
     Ok(())
 }
 
-async fn wait_for_three_voters(strict: &StrictService<'_>) {
+pub async fn wait_for_three_voters(strict: &StrictService<'_>) {
     wait_for(&strict.service.node, async || {
         let listed = strict.service.get("/node/consensus").await.ok()?;
         (listed["details"]["configs"][0]["nodes"].as_object()?.len() == 3).then_some(())

@@ -1,6 +1,6 @@
 //! Handovers that run to completion, and the approvals that they need.
 
-use serde_json::json;
+use serde_json::{Value, json};
 use suites::{KeyFolder, Node, Result, Settings, action, read_ledger_with_ccf, trust_node_action};
 
 use super::strict_service::{NEW, OLD, StrictService, UNTRUSTED};
@@ -11,16 +11,32 @@ use crate::platforms::{
 use crate::rekey::other_program::assert_refuses_program;
 use crate::sidecar::place::Sidecar;
 
-const CLEAN_ROOM: &str = "kvm --certificates chain";
+pub const CLEAN_ROOM: &str = "kvm --certificates chain";
 
 /// Deposits a key for clean rooms with fresh evidence, and returns the key's path in the sidecar's API.
 pub async fn deposit_key(strict: &StrictService<'_>) -> Result<String> {
+    deposit_under(strict, "c", json!({"data": "text"})).await
+}
+
+/// Like [`deposit_key`], under a contract whose parties are the current members.
+pub async fn deposit_for_parties(strict: &StrictService<'_>, id: &str) -> Result<String> {
+    let parties: Vec<_> = strict
+        .service
+        .consortium
+        .members
+        .iter()
+        .map(|member| &member.id)
+        .collect();
+    deposit_under(strict, id, json!({"data": "text", "terms": {"parties": parties}})).await
+}
+
+async fn deposit_under(strict: &StrictService<'_>, id: &str, contract: Value) -> Result<String> {
     let service = &strict.service;
     let api = service.api()?;
-    api.put("/app/contracts/c", &json!({"data": "text"}))
+    api.put(&format!("/app/contracts/{id}"), &contract)
         .await?
         .expect_status(200)?;
-    let contract = json!({"contractId": "c", "contract": {"data": "text"}});
+    let contract = json!({"contractId": id, "contract": contract});
     service.pass(&[action("set_contract", &contract)]).await?;
     let claims = json!({
         "x-ms-sevsnpvm-launchmeasurement": "22".repeat(48),
@@ -28,10 +44,13 @@ pub async fn deposit_key(strict: &StrictService<'_>) -> Result<String> {
         "x-ms-sevsnpvm-is-debuggable": false,
         "container-nonce-bound": true,
     });
-    let policy = json!({"contractId": "c", "type": "add", "claims": claims});
+    let policy = json!({"contractId": id, "type": "add", "claims": claims});
     service.pass(&[action("set_clean_room_policy", &policy)]).await?;
     let stored = api
-        .put("/app/contracts/c/secrets/key", &json!({"value": "the key"}))
+        .put(
+            &format!("/app/contracts/{id}/secrets/key"),
+            &json!({"value": "the key"}),
+        )
         .await?;
     Ok(format!(
         "/secrets/{}",

@@ -1,6 +1,9 @@
-//! Bound service keys, handovers and signed recoveries (D80 to D82).
+//! Bound service keys, handovers and signed recoveries (D80 to D82), and what continues through them (D148 to D150).
 
+mod absence;
+mod anchors;
 mod bound_key;
+mod continuity;
 mod failover;
 mod forgeries;
 mod handover;
@@ -8,3 +11,4 @@ mod interruption;
 mod processors;
 mod recovery;
 mod strict_service;
+mod upgrade;

@@ -22,6 +22,7 @@ pub struct StrictService<'a> {
     host: &'a Host,
     pub service: Founded,
     pub images: Vec<Image>,
+    pub founder_key: RecoveryKey,
 }
 
 impl<'a> StrictService<'a> {
@@ -45,8 +46,13 @@ impl<'a> StrictService<'a> {
             image.list_binary_of(&service.node).await?;
         }
         copy_independent_audit(&host.directory.join("audit"), family)?;
-        let strict = Self { host, service, images };
-        strict.set_up_last_member(&key)?;
+        let strict = Self {
+            host,
+            service,
+            images,
+            founder_key: key,
+        };
+        strict.set_up_last_member(&strict.founder_key)?;
         Ok(strict)
     }
 
@@ -72,6 +78,15 @@ impl<'a> StrictService<'a> {
             .map(drop)
     }
 
+    /// Replaces each member's profile with one that trusts `images`.
+    pub fn trust_only(&self, images: &[usize]) -> Result<()> {
+        for (index, member) in self.service.consortium.members.iter().enumerate() {
+            fs::remove_dir_all(self.profiles(&member.name))?;
+            self.log_in(&member.name, index, images)?;
+        }
+        Ok(())
+    }
+
     /// Like [`Self::log_in`], but the profile learns nothing about the service.
     pub fn log_in_only(&self, profile: &str, member: usize, images: &[usize]) -> Result<()> {
         let options = [self.options(images), vec!["--strict"]].concat();
@@ -89,6 +104,19 @@ impl<'a> StrictService<'a> {
 
     pub fn cgs(&self, profile: &str, arguments: &[&str]) -> Result<ProgramOutput> {
         cgs(&self.profiles(profile), arguments)
+    }
+
+    /// Runs a command that must succeed in a member's profile, and returns its output.
+    pub fn member(&self, index: usize, arguments: &[&str]) -> Result<String> {
+        let output = self.cgs(&self.service.consortium.members[index].name, arguments)?;
+        assert_eq!(output.code, 0, "{arguments:?}: {output:?}");
+        Ok(output.stdout)
+    }
+
+    /// Stops and starts the node.
+    pub async fn reboot(&mut self) -> Result<()> {
+        self.service.node.kill()?;
+        self.service.node.start().await
     }
 
     /// Runs a command in every member's profile at the same time, and requires it to succeed.

@@ -1,0 +1,28 @@
+//! Creates the anchor that a clean room's configuration contains.
+
+use client::{Names, recovery::Anchor};
+use toolkit::{
+    error::{Result, usage},
+    output::one_line,
+};
+use workflows::parties::contract_parties;
+
+use crate::context::{Context, Session};
+
+/// Creates an anchor whose signers are the contract's parties, or else all voting members, and says who they are.
+pub(crate) async fn create(contract: Option<&str>, session: &Session, context: &Context) -> Result<Anchor> {
+    let parties = match contract {
+        Some(id) => Some(contract_parties(session, id).await?),
+        None => None,
+    };
+    let anchor = session.anchor(parties.as_deref()).await?;
+    let anchor = anchor.map_err(|why| usage!("cannot create an anchor, because {}", one_line(&why)))?;
+    let names = Names::new(&session.members().await?);
+    let signers: Vec<&str> = anchor.signers().keys().map(|id| names.of(id)).collect();
+    context.note(one_line(&format!(
+        "the anchor's signers are {}. Its clean rooms follow each service key that all of them approve, and receive \
+         only their data",
+        signers.join(", ")
+    )));
+    Ok(anchor)
+}

@@ -1,0 +1,48 @@
+//! Lets a clean room that was started from a profile accept whatever that profile accepts later, as a restart would.
+
+use std::time::Duration;
+
+use client::{LiveService, ProfileWatch};
+
+use super::{Link, PinnedSource};
+
+impl Link {
+    /// Adopts each service key, node policy, URL and rollback that the watched profile accepts from now on. A link
+    /// with an anchor ignores the profile, because its evidence declares whom it follows.
+    #[must_use]
+    pub fn following(self, profile: ProfileWatch) -> Self {
+        Self {
+            live: LiveService::new(PinnedSource {
+                profile: Some(profile),
+                ..self.live.into_source()
+            }),
+        }
+    }
+}
+
+impl PinnedSource {
+    /// Applies any change of the profile, unless it was read within `interval`.
+    pub(super) fn follow_profile(&self, interval: Duration) {
+        let Some(watch) = self.profile.as_ref().filter(|_| self.anchor.is_none()) else {
+            return;
+        };
+        let mut state = self.state();
+        let Some(change) = watch.poll(interval) else { return };
+        let has_new_key = change.has_new_key
+            && change
+                .profile
+                .service()
+                .is_ok_and(|certificate| state.identity.adopt(certificate));
+        if has_new_key || change.has_accepted_rollback {
+            tracing::warn!(
+                has_new_key,
+                "continuing with the service and the history that the profile has accepted"
+            );
+            self.restart_history(&mut state, change.pin);
+        }
+        state.identity.move_to(change.profile.url);
+        state.nodes = change.profile.nodes;
+        state.must_reopen = true;
+        state.generation += 1;
+    }
+}

@@ -1,0 +1,67 @@
+//! The effects of the terms on which the members have approved a successor (D150).
+
+use kv::Tx;
+use ledger::tables::{NODES_SNP_HOST_DATA, NODES_SNP_MEASUREMENTS};
+use protocol::{
+    custody::{Origin, Program},
+    tables::{HANDOVER_NODES, RETIRED_ANCHORS},
+};
+
+use crate::{Result, binding, key_approvals::Approval, stored};
+
+/// Adds the terms' writes to the final transaction. One member can retire the anchors, but a node needs every approval.
+pub(super) fn apply(tx: &mut Tx, successor: &Origin, approvals: &[Approval]) -> Result {
+    let Some(first) = approvals.iter().find_map(|approval| approval.terms.as_ref()) else {
+        return Ok(());
+    };
+    for (node, _) in tx.entries(HANDOVER_NODES) {
+        tx.remove(HANDOVER_NODES, node);
+    }
+    for node in &first.nodes {
+        if approvals
+            .iter()
+            .all(|approval| approval.terms.as_ref().is_some_and(|terms| terms.nodes.contains(node)))
+        {
+            tx.put(HANDOVER_NODES, node.clone(), successor.service_key.clone());
+        }
+    }
+    if approvals.iter().any(Approval::retires_anchors) {
+        let key = binding::current_key(tx)?;
+        tx.put(RETIRED_ANCHORS, key, "true");
+    }
+    let current = binding::origin(tx)?.and_then(|attested| attested.origin.binding);
+    if let Some((old, new)) = current.as_ref().zip(successor.binding.as_ref()) {
+        replace_program(tx, &old.program, &new.program);
+    }
+    Ok(())
+}
+
+/// Updates the join policy. Every voter has signed the new program, and the new key admits no other.
+fn replace_program(tx: &mut Tx, old: &Program, new: &Program) {
+    for (table, old, new, value) in [
+        (
+            NODES_SNP_MEASUREMENTS,
+            old.measurement(),
+            new.measurement(),
+            r#""AllowedToJoin""#,
+        ),
+        (
+            NODES_SNP_HOST_DATA,
+            Some(old.host_data()),
+            Some(new.host_data()),
+            r#""""#,
+        ),
+    ] {
+        if let Some(old) = old.filter(|old| Some(*old) != new && tx.has(table, old.as_bytes())) {
+            tx.remove(table, old.to_owned());
+        }
+        if let Some(new) = new.filter(|new| !tx.has(table, new.as_bytes())) {
+            tx.put(table, new.to_owned(), value);
+        }
+    }
+}
+
+/// Returns the ID of the service key that `node` can receive without a vote, if the members have approved one.
+pub fn approved_key_of(tx: &mut Tx, node: &str) -> Option<String> {
+    stored::text(tx, HANDOVER_NODES, node.as_bytes())
+}
