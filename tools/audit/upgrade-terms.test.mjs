@@ -74,13 +74,13 @@ test("with terms, the drills are counted at the final transaction, by the earlie
   assert.throws(() => conclude(approved(late, late), NEW_POLICY), /recovery drill/);
 });
 
-test("a replayed approval cannot undo later terms or a retirement of the same second", () => {
+test("an approval cannot undo later terms or a retirement", () => {
   const state = approved(terms(["a", "b"], true), {});
   assert.match(approve(state, terms(["b", "a", "a"], true)), /already given/);
-  for (const replayed of [{}, terms(), { ...terms([], true), at: NOW - 1 }]) {
+  for (const replayed of [{}, terms(), { ...terms(), at: NOW + 1 }, { ...terms([], true), at: NOW - 1 }]) {
     assert.match(approve(state, replayed), /since approved/);
   }
-  assert.equal(approve(state, { ...terms(), at: NOW + 1 }), "");
+  assert.equal(approve(state, { ...terms([], true), at: NOW + 1 }), "");
   assert.equal(approve(approved(terms(), {}), terms([], true)), "");
 });
 

@@ -71,6 +71,7 @@ impl ServiceLink {
             pinned: Mutex::default(),
             watch: ProfileWatch::new(profiles, name)?,
             must_reopen: AtomicBool::default(),
+            has_accepted_rollback: AtomicBool::default(),
         });
         Ok(Self {
             live,
@@ -265,16 +266,21 @@ struct AgentProfile {
     watch: ProfileWatch,
     /// Whether the profile has changed since the service was opened.
     must_reopen: AtomicBool,
+    /// Whether one of those changes was to accept the loss of transactions.
+    has_accepted_rollback: AtomicBool,
 }
 
 impl ServiceSource for AgentProfile {
     type Error = ClientError;
 
-    async fn open(&self, _: Option<Arc<Service>>) -> client::Result<Service> {
-        self.watch.poll(Duration::ZERO);
-        let opened = self.open_pinned().await;
-        self.must_reopen.store(opened.is_err(), Relaxed);
+    async fn open(&self, earlier: Option<Arc<Service>>) -> client::Result<Service> {
+        self.poll_profile(Duration::ZERO);
+        self.must_reopen.store(false, Relaxed);
+        let has_accepted_rollback = self.has_accepted_rollback.swap(false, Relaxed);
+        let opened = self.open_pinned(earlier.filter(|_| !has_accepted_rollback)).await;
         if let Err(why) = &opened {
+            self.must_reopen.store(true, Relaxed);
+            self.has_accepted_rollback.fetch_or(has_accepted_rollback, Relaxed);
             tracing::warn!(url = self.url, %why, "the service is unavailable");
         }
         opened
@@ -298,20 +304,26 @@ impl ServiceSource for AgentProfile {
 impl AgentProfile {
     /// Returns whether another command has accepted a successor, a program or a rollback since the service was opened.
     fn has_changed(&self) -> bool {
+        self.poll_profile(ProfileWatch::INTERVAL);
+        self.must_reopen.load(Relaxed)
+    }
+
+    fn poll_profile(&self, interval: Duration) {
         if self.owner == Owner::User
-            && !self.must_reopen.load(Relaxed)
-            && self.watch.poll(ProfileWatch::INTERVAL).is_some()
+            && let Some(change) = self.watch.poll(interval)
         {
+            self.has_accepted_rollback
+                .fetch_or(change.has_accepted_rollback, Relaxed);
             self.must_reopen.store(true, Relaxed);
         }
-        self.must_reopen.load(Relaxed)
     }
 
     fn profile(&self) -> client::Result<Profile> {
         self.profiles.load(&self.name)
     }
 
-    async fn open_pinned(&self) -> client::Result<Service> {
+    /// Opens the service, which must still have all that the `earlier` connection saw under the same key.
+    async fn open_pinned(&self, earlier: Option<Arc<Service>>) -> client::Result<Service> {
         let is_new = self.owner == Owner::Agent && self.profiles.recall::<Value>(&self.name, PIN_FILE)?.is_none();
         if is_new {
             self.record_node_policy().await?;
@@ -330,6 +342,14 @@ impl AgentProfile {
             }
             service => service?,
         };
+        let key = service.connection().service().spki_der();
+        if let Some(earlier) = earlier.filter(|earlier| earlier.connection().service().spki_der() == key) {
+            let connection = service
+                .connection()
+                .without_identity()?
+                .continuing(earlier.connection());
+            Service::without_pin(connection).check_seen().await?;
+        }
         for recovered in service.recovered() {
             tracing::warn!(
                 url = self.url,

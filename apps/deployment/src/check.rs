@@ -8,11 +8,11 @@ mod entries;
 mod policy;
 mod release;
 
-use client::{custody::Custody, recovery::Anchor};
 use crypto::{Certificate, certificates_from_pem};
 use serde_json::{Map, Value};
 
 use crate::{
+    anchor::{self, Consortium},
     answers::{ReleaseImages, is_query_engine},
     finding::{DeploymentFinding, Findings, TEMPLATE_PLACE, quote, quote_all, show},
     limits::ResourceRequests,
@@ -59,8 +59,8 @@ pub struct Service<'a> {
     /// The URLs of the service's nodes.
     pub urls: &'a [String],
     pub certificate: &'a Certificate,
-    /// The caller's verified custody chain, with which an anchor is compared.
-    pub custody: Option<&'a Custody>,
+    /// What an anchor is compared with.
+    pub consortium: Option<&'a Consortium>,
 }
 
 /// Checks a deployment against its contract and returns the findings, most urgent first.
@@ -140,16 +140,11 @@ fn check_service(
         .and_then(|pem| certificates_from_pem(&pem).ok())
         .unwrap_or_default();
     let expected = service.certificate.id();
-    let anchor = told
+    let is_anchored = told
         .first()
-        .and_then(|first| Anchor::read(first, certificate.as_bytes()).transpose());
-    let anchor = anchor
-        .map(|anchor| Ok::<_, String>(anchor?.check(&service.custody.ok_or("the custody chain is not known")?.chain)?));
-    if let Some(Err(why)) = &anchor {
-        findings.wrong(place, format!("the clean rooms' anchor is invalid: {}", quote(why)));
-    }
+        .is_some_and(|first| anchor::check(first, certificate, service.consortium, place, findings));
     match told.as_slice() {
-        [told] if anchor == Some(Ok(())) && told.id() != expected => findings.open(
+        [told] if is_anchored && told.id() != expected => findings.open(
             place,
             "clean rooms start from an earlier certificate of this service. Accept that only for a deployment that you \
              approved at the time, because an older sidecar ignores the anchor and would trust that key alone",

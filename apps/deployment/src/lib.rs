@@ -22,6 +22,7 @@
 //! - A node's container policy depends only on its image, because the join policy and the sealing key depend on its
 //!   digest.
 
+mod anchor;
 pub mod answers;
 mod check;
 mod composition;
@@ -47,6 +48,7 @@ mod template;
 mod text;
 pub mod yaml;
 
+pub use anchor::{Consortium, trusts_other_key};
 pub use check::{CheckInput, Service, check, compare};
 pub use container_policy::{INFRASTRUCTURE_VERSION, allows_all};
 pub use finding::{DeploymentFinding, Level};

@@ -8,6 +8,7 @@ use serde_json::{Map, Value};
 
 use crate::{
     DeploymentFinding, Release,
+    anchor::Consortium,
     answers::{ReleaseImages, is_query_engine},
     check::{self, CheckInput, check, check_with},
     standalone::Images,
@@ -35,7 +36,7 @@ pub struct Plan {
     accepted_policy: Map<String, Value>,
     urls: Vec<String>,
     certificate: Certificate,
-    custody: Option<client::custody::Custody>,
+    consortium: Option<Consortium>,
 }
 
 type OpenProposal = (String, Vec<Action>);
@@ -107,8 +108,8 @@ async fn read(service: &Service, contract: &str, except: Option<&str>) -> client
         policy: policy.claims,
         urls: connection.urls().map(str::to_owned).collect(),
         certificate: connection.service().clone(),
-        // Only an anchor needs the chain, and is reported as invalid without it.
-        custody: Box::pin(service.custody()).await.ok(),
+        // Only an anchor needs this, and is reported as invalid without it.
+        consortium: Box::pin(Consortium::read(service)).await.ok(),
     };
     Ok((plan, open))
 }
@@ -136,7 +137,7 @@ impl Plan {
             accepted_policy: Some(&self.accepted_policy),
             service: Some(check::Service {
                 urls: &self.urls,
-                custody: self.custody.as_ref(),
+                consortium: self.consortium.as_ref(),
                 certificate: &self.certificate,
             }),
             release,
@@ -281,7 +282,7 @@ mod tests {
             policy: policy.clone(),
             accepted_policy: policy.clone(),
             urls: vec!["https://localhost".into()],
-            custody: None,
+            consortium: None,
             certificate: issue::self_signed(&key, "service", &[], validity).unwrap(),
         }
     }

@@ -509,6 +509,9 @@ impl PinnedSource {
         };
         self.remember_fork(self.unless_changed(generation, checked.await))?;
         let mut state = self.state();
+        if state.generation != generation {
+            return Err(self.changed_meanwhile().into());
+        }
         if recovered.is_some() {
             self.restart_history(&mut state, pin);
         }
@@ -539,11 +542,14 @@ impl PinnedSource {
         if self.state().generation == generation {
             return outcome;
         }
-        let why = "the trusted service changed during the request".into();
-        Err(ClientError::Unreachable {
+        Err(self.changed_meanwhile())
+    }
+
+    fn changed_meanwhile(&self) -> ClientError {
+        ClientError::Unreachable {
             url: self.url.clone(),
-            why,
-        })
+            why: "the trusted service changed during the request".into(),
+        }
     }
 
     /// If `outcome` reports a fork, records it so that later requests fail with the same error.

@@ -2,8 +2,9 @@
 //! certificate.
 
 use attestation::EvidenceKind;
-use handler::{Caller, Input, Output, Request, Result, StoredJson};
+use handler::{ApiError, Caller, Input, Output, Request, Result, StoredJson};
 use kv::Tx;
+use protocol::codes;
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::{Map, Value};
@@ -130,6 +131,11 @@ pub fn put_delegate(
     require_hardware(&verified, "change a delegate's policy")?;
     let data = request.signed_data()?;
     let (change, kind, claims) = parse_change(&data)?;
+    if change == PolicyChange::Add && verified.anchor_signers().is_some() {
+        let message =
+            "A clean room with an anchor cannot add a delegate, which the anchor's restrictions would not bind.";
+        return Err(ApiError::forbidden(codes::ANCHOR_REFUSED, message).into());
+    }
     require_consent(tx, contract, context.now())?;
     let policy = matching::policy_in_force(tx, contract, context.now())?;
     let mut delegated = delegation::find(tx, contract, delegate, context.now())?;

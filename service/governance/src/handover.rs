@@ -56,6 +56,18 @@ pub fn approve(tx: &mut Tx, signed: &SignedRequest, member_id: &str) -> Result<O
         return Err(refused(NOT_REHEARSED));
     }
     let number = service::record(tx)?.recovery_count + 1;
+    let own = approvals(tx)?
+        .into_iter()
+        .find(|(member, _)| *member == signed.member_id);
+    if own
+        .and_then(|(_, earlier)| earlier)
+        .is_some_and(|earlier| earlier.retires_anchors())
+        && !approval.retires_anchors()
+    {
+        return Err(refused(
+            "you have asked to retire the anchors, and this approval would not. Approve with `cgs review`",
+        ));
+    }
     key_approvals::store(tx, number, signed, &approval)
 }
 

@@ -83,17 +83,16 @@ pub(crate) fn parse(tx: &mut Tx, signed: &SignedRequest) -> Result<Approval, Api
 }
 
 /// Stores an approval, unless the member has already given it. Anyone who can read the ledger can replay an approval, so
-/// one for a handover never replaces a later one, or one of the same second that retires the anchors.
+/// one for a handover never replaces a later one.
 pub(crate) fn store(
     tx: &mut Tx,
     recovery: u64,
     signed: &SignedRequest,
     approval: &Approval,
 ) -> Result<Output, ApiError> {
-    let rank = |approval: &Approval| (approval.created_at, approval.retires_anchors());
     match read(tx, recovery, &signed.member_id)? {
         Some(stored) if stored.key == approval.key && stored.terms == approval.terms => {}
-        Some(stored) if stored.key.custody == approval.key.custody && rank(&stored) > rank(approval) => {
+        Some(stored) if stored.key.custody == approval.key.custody && stored.created_at > approval.created_at => {
             return Err(ApiError::bad_request(
                 codes::INVALID_CREATED_AT,
                 "The member has since approved another service key.",

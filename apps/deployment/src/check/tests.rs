@@ -100,7 +100,7 @@ impl Proposal {
             policy: self.claims.as_object().unwrap(),
             accepted_policy: self.accepted.as_ref().and_then(Value::as_object),
             service: Some(Service {
-                custody: None,
+                consortium: None,
                 urls: &["https://cgs.example.com:8080/".to_owned()],
                 certificate: &self.certificate,
             }),

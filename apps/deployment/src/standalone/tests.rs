@@ -117,7 +117,7 @@ fn check_generated_with(
         policy: claims.as_object().unwrap(),
         accepted_policy: None,
         service: Some(Service {
-            custody: None,
+            consortium: None,
             urls: &["https://cgs.example.com".to_owned()],
             certificate,
         }),

@@ -39,6 +39,8 @@ pub(super) struct Progress {
     /// The votes on anything else that concerns the contract.
     pub(super) other_votes: Vec<OpenVote>,
     pub(super) policy: Map<String, Value>,
+    /// Whether the accepted deployment trusts only another service key.
+    pub(super) is_deployment_outdated: bool,
     /// The owners of the contract's secrets or, in a contract for queries, of the tables that have a key.
     pub(super) owners: Vec<String>,
     /// The owners that allow trusted hosts to receive a secret.
@@ -80,7 +82,18 @@ impl Progress {
                     None => Ok(None),
                 }
             };
-            let (vote, ()) = tokio::try_join!(vote, Box::pin(progress.read_activity(service)))?;
+            let pins_host_data = progress.policy.contains_key("x-ms-sevsnpvm-hostdata");
+            let is_outdated = async {
+                let spec = if pins_host_data {
+                    unless_refused(service.deployment_spec(id).await)?
+                } else {
+                    None
+                };
+                Ok(spec.is_some_and(|spec| deployment::trusts_other_key(&spec.data, service.connection().service())))
+            };
+            let (vote, is_outdated, ()) =
+                tokio::try_join!(vote, Box::pin(is_outdated), Box::pin(progress.read_activity(service)))?;
+            progress.is_deployment_outdated = is_outdated;
             progress.vote = vote;
             progress.find_owners(secrets?);
             Ok::<_, ClientError>(())

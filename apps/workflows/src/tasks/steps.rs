@@ -157,6 +157,13 @@ fn policy(progress: &Progress, names: &Names) -> Step {
             ),
         };
     }
+    if progress.is_deployment_outdated {
+        let task = Task::for_any_party(TaskAction::ProposePolicy, &progress.parties);
+        return kind.open(
+            "Its deployment does not trust the current service certificate, so generate it again",
+            Some(task),
+        );
+    }
     match operators(progress).as_slice() {
         [] => kind.done("Agreed"),
         operators => kind.done(format!(

@@ -416,10 +416,12 @@ impl Service {
             }
             match self.recoveries().await?.recoveries.pop() {
                 Some(last) if last.key.is_some() && !last.approvals.contains_key(me) => {
-                    Recovering::connect(profiles, name)
-                        .await?
-                        .approve_key(PinPolicy::Enforce)
-                        .await
+                    let recovering = Recovering::connect(profiles, name).await?;
+                    // That connection accepts any certificate, and the host could present a further recovery.
+                    if recovering.service.connection().service().spki_der() != self.connection().service().spki_der() {
+                        return Ok(None);
+                    }
+                    recovering.approve_key(PinPolicy::Enforce).await
                 }
                 _ => Ok(None),
             }

@@ -48,8 +48,8 @@ impl KnownIdentity {
         self.moved_to = trusted.moved_to.or(self.moved_to.take());
     }
 
-    /// Adopts the certificate of a profile that has followed the service. Returns whether its key is new here.
-    pub(super) fn adopt(&mut self, certificate: Certificate) -> bool {
+    /// Adopts the certificate of a profile that has followed the service.
+    pub(super) fn adopt(&mut self, certificate: Certificate) {
         let is_new = self
             .certificate
             .as_ref()
@@ -60,7 +60,6 @@ impl KnownIdentity {
                 ..Self::default()
             };
         }
-        is_new
     }
 
     pub(super) fn move_to(&mut self, url: String) {

@@ -28,16 +28,13 @@ impl PinnedSource {
         };
         let mut state = self.state();
         let Some(change) = watch.poll(interval) else { return };
-        let has_new_key = change.has_new_key
-            && change
-                .profile
-                .service()
-                .is_ok_and(|certificate| state.identity.adopt(certificate));
-        if has_new_key || change.has_accepted_rollback {
-            tracing::warn!(
-                has_new_key,
-                "continuing with the service and the history that the profile has accepted"
-            );
+        if change.has_new_key
+            && let Ok(certificate) = change.profile.service()
+        {
+            state.identity.adopt(certificate);
+        }
+        if change.has_accepted_rollback {
+            tracing::warn!("the profile has accepted a rollback, so this clean room accepts it too");
             self.restart_history(&mut state, change.pin);
         }
         state.identity.move_to(change.profile.url);

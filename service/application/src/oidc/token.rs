@@ -5,7 +5,7 @@ use crypto::{RsaKey, Zeroizing};
 use handler::{ApiError, Caller, Input, Query, Result, to_js_text};
 use kv::Tx;
 use protocol::{
-    codes,
+    codes, continuity,
     owner_access::{RESERVED_PREFIX, is_reserved, trusted_host_subject},
 };
 use serde_json::{Map, Value, json};
@@ -324,6 +324,12 @@ pub(super) fn check_subject(tx: &mut Tx, contract: &str, subject: &str, clock: u
         return Ok(());
     }
     check_contract(tx, contract, subject)?;
+    // The subject could belong to a contract that the restart has lost.
+    if continuity::has_level(tx)
+        && let Some(why) = unconfirmed_members::restart_obstacle(tx, &format!("The subject '{subject}'"), |_| true)?
+    {
+        return Err(why);
+    }
     if has_policy(tx, contract, subject, clock)? {
         return Ok(());
     }

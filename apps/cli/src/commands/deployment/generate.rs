@@ -188,7 +188,7 @@ fn warn(
         accepted_policy: None,
         service: Some(Service {
             urls: &urls,
-            custody: None,
+            consortium: None,
             certificate: connection.service(),
         }),
         release: Some(release),

@@ -290,7 +290,7 @@ pub(super) async fn render_deployment_check(actions: &[Action], visit: &PageCont
         policy: &policy,
         accepted_policy: Some(&voted),
         service: Some(deployment::Service {
-            custody: None,
+            consortium: None,
             urls: &urls,
             certificate: connection.service(),
         }),

@@ -88,7 +88,7 @@ impl Scrape {
             "Number of service restarts recorded in the ledger",
             resumes,
         )?;
-        let awaited = resume::awaited(&mut Tx::new(self.service.state())).unwrap_or_default();
+        let awaited = resume::expected(&mut Tx::new(self.service.state())).unwrap_or_default();
         let help = "Members who have not yet confirmed the last restart; key releases are blocked until they do";
         page.gauge("cgs_resume_awaited", help, awaited.len())
     }

@@ -89,7 +89,6 @@ fn d150_three_members_upgrade_three_nodes_despite_an_election() -> Result<()> {
             node.wait_until_responding().await?;
         }
         late.wait_for_log("has handed over")?;
-        nodes.sort_by_key(|node| node.log().contains("continued the ledger"));
         let _previous = std::mem::replace(&mut strict.service.node, nodes.pop().unwrap());
         wait_for_three_voters(&strict).await;
         strict.member(
