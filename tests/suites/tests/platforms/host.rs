@@ -25,6 +25,16 @@ pub fn is_isolated() -> bool {
 /// Runs the calling test in a new process, in a network namespace that has only a loopback interface. `test` must be a
 /// closure in the test function itself.
 pub fn isolated<F: AsyncFnOnce(Host) -> Result<()>>(test: F) -> Result<()> {
+    isolated_with(&["--map-root-user"], test)
+}
+
+/// Like [`isolated`], but keeps root's user IDs, because root runs each job as another user.
+pub fn isolated_for_jobs<F: AsyncFnOnce(Host) -> Result<()>>(test: F) -> Result<()> {
+    let is_root = std::os::unix::fs::MetadataExt::uid(&fs::metadata("/proc/self")?) == 0;
+    isolated_with(if is_root { &[] } else { &["--map-root-user"] }, test)
+}
+
+fn isolated_with<F: AsyncFnOnce(Host) -> Result<()>>(user: &[&str], test: F) -> Result<()> {
     let path = std::any::type_name::<F>().trim_end_matches("::{{closure}}");
     let (_, name) = path.split_once("::").ok_or("the test has no module path")?;
     let scratch_name = name.replace("::", "-");
@@ -35,14 +45,9 @@ pub fn isolated<F: AsyncFnOnce(Host) -> Result<()>>(test: F) -> Result<()> {
     let hosts = scratch(&scratch_name)?.join("hosts");
     fs::write(&hosts, HOSTS)?;
     let mut command = Command::new("unshare");
-    command.args([
-        "--map-root-user",
-        "--net",
-        "--mount",
-        "--pid",
-        "--kill-child",
-        "--mount-proc",
-    ]);
+    command
+        .args(user)
+        .args(["--net", "--mount", "--pid", "--kill-child", "--mount-proc"]);
     command
         .args(["sh", "-c", SET_UP])
         .arg(hosts)

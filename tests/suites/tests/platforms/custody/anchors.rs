@@ -156,7 +156,7 @@ fn d149_room_waits_for_each_signer_and_receives_only_their_secrets() -> Result<(
             "owner of secret",
         );
 
-        strict.member(1, &["member", "spare-key"])?;
+        strict.member(1, &["member", "spare-key", "--dir", host.directory.to_str().unwrap()])?;
         strict.member(1, &["member", "renew"])?;
         assert_released(&room, &key);
 
@@ -166,7 +166,7 @@ fn d149_room_waits_for_each_signer_and_receives_only_their_secrets() -> Result<(
         strict.service.node.start().await?;
         strict.everyone(&["member", "recover"])?;
         assert_refused(&room, &key, NOT_PROVEN, "cgs member recover");
-        let spare = host.directory.join(format!("{}_spare_privk.pem", late.name));
+        let spare = host.directory.join("member_spare_privk.pem");
         strict.service.consortium.members.insert(1, late);
         strict.member(1, &["service", "verify"])?;
         strict.member(1, &["service", "acknowledge"])?;

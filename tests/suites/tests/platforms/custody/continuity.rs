@@ -10,7 +10,7 @@ use super::anchors::{assert_released, save_anchor, start_room};
 use super::handover::deposit_for_parties;
 use super::strict_service::{NEW, OLD, StrictService};
 use super::upgrade::upgrade;
-use crate::platforms::host::{is_isolated, isolated};
+use crate::platforms::host::{is_isolated, isolated_for_jobs};
 use crate::platforms::joining::wait_for;
 use crate::rekey::founded::{Founded, RecoveryKey};
 
@@ -22,7 +22,7 @@ struct Workloads {
 }
 
 impl Workloads {
-    fn start(directory: &Path, profiles: PathBuf) -> Result<Self> {
+    fn start(directory: &Path, profiles: PathBuf, owner: &str) -> Result<Self> {
         let directory = directory.join("workloads");
         fs::create_dir(&directory)?;
         let rows: Vec<String> = (0..3000).map(|number| format!("p{number},heart")).collect();
@@ -37,9 +37,9 @@ impl Workloads {
             profiles,
             rooms: Vec::new(),
         };
-        for (purpose, options) in [("jobs", ""), ("queries", "--person patient --yes")] {
+        for (purpose, options) in [("jobs", ""), ("queries", "--person patient")] {
             workloads.run(&format!(
-                "contract propose {purpose} --file study.md --for {purpose} --owner founder --host-here --vote"
+                "contract propose {purpose} --file study.md --for {purpose} --owner {owner} --host-here --vote"
             ))?;
             workloads.run(&format!(
                 "data provide {purpose} patients.csv --allow-trusted-host {options}"
@@ -81,7 +81,7 @@ impl Workloads {
             self.log("jobs"),
             self.log("queries")
         );
-        Ok(output.stdout)
+        Ok(output.stdout + &output.stderr)
     }
 
     fn log(&self, contract: &str) -> String {
@@ -89,9 +89,9 @@ impl Workloads {
     }
 
     fn assert_serve(&mut self) -> Result<()> {
-        let job = self.run("job run jobs count --wait")?;
+        let job = self.run("job run jobs count --review")?;
         assert!(job.contains("3000"), "{job}");
-        let answer = self.run("query run queries count --again --wait")?;
+        let answer = self.run("query run queries count --again --review")?;
         assert!(answer.contains('±'), "{answer}");
         assert!(self.rooms.iter_mut().all(|room| matches!(room.0.try_wait(), Ok(None))));
         Ok(())
@@ -110,7 +110,7 @@ fn install_libraries() -> Result<()> {
                 .node
                 .log_in(&profiles, "founder", service.consortium.first(), &[])?
                 .expect_success("cgs login")?;
-            Workloads::start(&service.directory, profiles).map(drop)
+            Workloads::start(&service.directory, profiles, &service.consortium.first().id).map(drop)
         })
 }
 
@@ -132,13 +132,17 @@ fn d149_clean_rooms_and_agents_outlive_a_reboot_a_handover_and_a_recovery() -> R
     if !is_isolated() {
         install_libraries()?;
     }
-    isolated(async |host| {
+    isolated_for_jobs(async |host| {
         let mut strict = StrictService::found(&host).await?;
         strict.add_member().await?;
         let key = deposit_for_parties(&strict, "c").await?;
         strict.add_member().await?;
         strict.trust_only(&[OLD])?;
-        let mut workloads = Workloads::start(&host.directory, strict.profiles("founder"))?;
+        let mut workloads = Workloads::start(
+            &host.directory,
+            strict.profiles("founder"),
+            &strict.service.consortium.first().id,
+        )?;
         let name = strict.service.consortium.members[1].name.clone();
         let profiles = strict.profiles(&name);
         let options = ["--profile-dir", profiles.to_str().unwrap(), "--profile", &name];
