@@ -1,12 +1,6 @@
 //! The agent's connection to one service, and the pinned receipt for that service.
 
-use std::{
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering::Relaxed},
-    },
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 use client::{
     AccessWithdrawal, Answer, Body, ClientError, LiveService, PinPolicy, Profile, ProfileWatch, Profiles, Service,
@@ -70,8 +64,7 @@ impl ServiceLink {
             discovery,
             pinned: Mutex::default(),
             watch: ProfileWatch::new(profiles, name)?,
-            must_reopen: AtomicBool::default(),
-            has_accepted_rollback: AtomicBool::default(),
+            changes: Mutex::default(),
         });
         Ok(Self {
             live,
@@ -264,24 +257,30 @@ struct AgentProfile {
     /// The last successful check of the pinned receipt.
     pinned: Mutex<Option<PinCheck>>,
     watch: ProfileWatch,
-    /// Whether the profile has changed since the service was opened.
-    must_reopen: AtomicBool,
-    /// Whether one of those changes was to accept the loss of transactions.
-    has_accepted_rollback: AtomicBool,
+    changes: Mutex<ProfileChanges>,
+}
+
+/// Numbers the profile's changes, so that an interrupted attempt to open the service loses none.
+#[derive(Debug, Clone, Copy, Default)]
+struct ProfileChanges {
+    latest: u64,
+    /// The latest change that accepted the loss of transactions.
+    rollback: u64,
+    /// The latest change before the service was opened.
+    applied: u64,
 }
 
 impl ServiceSource for AgentProfile {
     type Error = ClientError;
 
     async fn open(&self, earlier: Option<Arc<Service>>) -> client::Result<Service> {
-        self.poll_profile(Duration::ZERO);
-        self.must_reopen.store(false, Relaxed);
-        let has_accepted_rollback = self.has_accepted_rollback.swap(false, Relaxed);
-        let opened = self.open_pinned(earlier.filter(|_| !has_accepted_rollback)).await;
-        if let Err(why) = &opened {
-            self.must_reopen.store(true, Relaxed);
-            self.has_accepted_rollback.fetch_or(has_accepted_rollback, Relaxed);
-            tracing::warn!(url = self.url, %why, "the service is unavailable");
+        let changes = self.poll_profile(Duration::ZERO);
+        // Only a user's profile has commands that can accept a rollback.
+        let earlier = earlier.filter(|_| self.owner == Owner::User && changes.rollback <= changes.applied);
+        let opened = self.open_pinned(earlier).await;
+        match &opened {
+            Ok(_) => self.changes.lock().applied = changes.latest,
+            Err(why) => tracing::warn!(url = self.url, %why, "the service is unavailable"),
         }
         opened
     }
@@ -304,31 +303,34 @@ impl ServiceSource for AgentProfile {
 impl AgentProfile {
     /// Returns whether another command has accepted a successor, a program or a rollback since the service was opened.
     fn has_changed(&self) -> bool {
-        self.poll_profile(ProfileWatch::INTERVAL);
-        self.must_reopen.load(Relaxed)
+        let changes = self.poll_profile(ProfileWatch::INTERVAL);
+        changes.applied < changes.latest
     }
 
-    fn poll_profile(&self, interval: Duration) {
+    fn poll_profile(&self, interval: Duration) -> ProfileChanges {
+        let mut changes = self.changes.lock();
         if self.owner == Owner::User
             && let Some(change) = self.watch.poll(interval)
         {
-            self.has_accepted_rollback
-                .fetch_or(change.has_accepted_rollback, Relaxed);
-            self.must_reopen.store(true, Relaxed);
+            changes.latest += 1;
+            if change.has_accepted_rollback {
+                changes.rollback = changes.latest;
+            }
         }
+        *changes
     }
 
     fn profile(&self) -> client::Result<Profile> {
         self.profiles.load(&self.name)
     }
 
-    /// Opens the service, which must still have all that the `earlier` connection saw under the same key.
+    /// Opens the service, which must still have all that the `earlier` connection saw.
     async fn open_pinned(&self, earlier: Option<Arc<Service>>) -> client::Result<Service> {
         let is_new = self.owner == Owner::Agent && self.profiles.recall::<Value>(&self.name, PIN_FILE)?.is_none();
         if is_new {
             self.record_node_policy().await?;
         }
-        let service = match self.open_profile().await {
+        let mut service = match self.open_profile().await {
             Err(why @ ClientError::ServiceChanged { .. }) if is_new => {
                 let Some(discovery) = &self.discovery else {
                     return Err(why);
@@ -342,18 +344,15 @@ impl AgentProfile {
             }
             service => service?,
         };
-        let key = service.connection().service().spki_der();
-        if let Some(earlier) = earlier.filter(|earlier| earlier.connection().service().spki_der() == key) {
-            let connection = service
-                .connection()
-                .without_identity()?
-                .continuing(earlier.connection());
-            Service::without_pin(connection).check_seen().await?;
+        if let Some(earlier) = earlier {
+            service = service.continuing(&earlier);
+            service.check_seen().await?;
         }
         for recovered in service.recovered() {
             tracing::warn!(
                 url = self.url,
                 last_transaction = recovered.last_transaction_id,
+                handover = recovered.is_handover,
                 opened_by = recovered.opened_by.join(", "),
                 "the service was recovered and has a new certificate"
             );

@@ -10,6 +10,8 @@ use crate::{
     text::from_base64,
 };
 
+const SUPERSEDED_KEY: &str = "the anchor lets a key sign for a member that no longer uses it";
+
 /// What the caller has verified about its service.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Consortium {
@@ -18,7 +20,11 @@ pub struct Consortium {
 }
 
 impl Consortium {
-    pub(crate) async fn read(service: &client::Service) -> client::Result<Self> {
+    /// Reads the custody chain and the members.
+    ///
+    /// # Errors
+    /// Fails if a request to the service fails.
+    pub async fn read(service: &client::Service) -> client::Result<Self> {
         Ok(Self {
             custody: service.custody().await?,
             members: service.members().await?,
@@ -27,10 +33,12 @@ impl Consortium {
 }
 
 /// Checks the anchor that follows `certificate` in the template's `serviceCert`. Returns whether there is a valid one.
+/// Only a deployment that `is_accepted` can have an anchor from before a signer's renewal.
 pub(crate) fn check(
     certificate: &Certificate,
     setting: &str,
     known: Option<&Consortium>,
+    is_accepted: bool,
     place: &str,
     findings: &mut Findings,
 ) -> bool {
@@ -47,12 +55,12 @@ pub(crate) fn check(
         }))
     });
     match &checked {
-        Ok(true) => findings.fits(place, "clean rooms follow each service key that all of the anchor's signers approve"),
-        Ok(false) => findings.open(
+        Ok(true) => findings.fits(
             place,
-            "the anchor lets a key sign for a member that no longer uses it. Accept that only for a deployment that you \
-             approved at the time",
+            "clean rooms follow each service key that all of the anchor's signers approve",
         ),
+        Ok(false) if is_accepted => findings.open(place, SUPERSEDED_KEY),
+        Ok(false) => findings.wrong(place, SUPERSEDED_KEY),
         Err(why) => findings.wrong(place, format!("the clean rooms' anchor is invalid: {}", quote(why))),
     }
     checked.is_ok()
@@ -122,13 +130,20 @@ mod tests {
         );
         for (made_at, known, expected) in [
             (&own, &own, Level::Fits),
-            (&own, &consortium(&service, &ada.id(), &other), Level::Open),
+            (&own, &consortium(&service, &ada.id(), &other), Level::Wrong),
             (&own, &consortium(&other, &ada.id(), &ada), Level::Wrong),
             (&earlier, &own, Level::Wrong),
             (&earlier, &earlier, Level::Wrong),
         ] {
             let mut findings = Findings::default();
-            check(&service, &setting(made_at), Some(known), "sidecar", &mut findings);
+            check(
+                &service,
+                &setting(made_at),
+                Some(known),
+                false,
+                "sidecar",
+                &mut findings,
+            );
             assert_eq!(findings.finish()[0].level, expected);
         }
 

@@ -122,14 +122,8 @@ pub(crate) fn check_with(
 // Checks that clean rooms contact this service and no other.
 
 /// Checks the service URL and certificate that the template passes to clean rooms.
-fn check_service(
-    endpoint: &str,
-    certificate: &str,
-    service: Option<Service<'_>>,
-    place: &str,
-    findings: &mut Findings,
-) {
-    let Some(service) = service else {
+fn check_service(endpoint: &str, certificate: &str, input: &CheckInput<'_>, place: &str, findings: &mut Findings) {
+    let Some(service) = input.service else {
         findings.unknown(
             place,
             "the service URL and certificate in the template were not checked, because the service is not known",
@@ -140,14 +134,14 @@ fn check_service(
         .and_then(|pem| certificates_from_pem(&pem).ok())
         .unwrap_or_default();
     let expected = service.certificate.id();
+    let is_accepted = input.accepted_policy == Some(input.policy);
     let is_anchored = told
         .first()
-        .is_some_and(|first| anchor::check(first, certificate, service.consortium, place, findings));
+        .is_some_and(|first| anchor::check(first, certificate, service.consortium, is_accepted, place, findings));
     match told.as_slice() {
-        [told] if is_anchored && told.id() != expected => findings.open(
+        [told] if is_anchored && is_accepted && told.id() != expected => findings.open(
             place,
-            "clean rooms start from an earlier certificate of this service. Accept that only for a deployment that you \
-             approved at the time, because an older sidecar ignores the anchor and would trust that key alone",
+            "clean rooms start from an earlier certificate of this service, and follow it unless their anchor is retired",
         ),
         [told] if told.id() == expected => {
             findings.fits(place, "clean rooms trust this service's certificate");

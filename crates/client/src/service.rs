@@ -166,6 +166,15 @@ impl Service {
         Self { max_lag, ..self }
     }
 
+    /// Inherits the transactions that an earlier connection has seen, so that [`Self::check_seen`] covers them.
+    #[must_use]
+    pub fn continuing(self, earlier: &Self) -> Self {
+        Self {
+            connection: self.connection.continuing(&earlier.connection),
+            ..self
+        }
+    }
+
     /// Starts a backoff for waiting on a node that does not have a transaction yet.
     pub(crate) fn lag(&self) -> LagBackoff {
         LagBackoff::new(self.max_lag)

@@ -7,7 +7,10 @@
 
 use handler::{ApiError, Result};
 use kv::Tx;
-use protocol::{codes, continuity, tables::ACCEPTED_ROLLBACKS};
+use protocol::{
+    codes, continuity,
+    tables::{ACCEPTED_ROLLBACKS, RECOVERIES},
+};
 use serde_json::Value;
 
 use crate::{
@@ -93,21 +96,32 @@ pub(crate) fn restart_obstacle(tx: &mut Tx, what: &str, belongs_to: impl Fn(&str
     Ok(absent.map(|(member, _)| not_confirmed(&member, what)))
 }
 
-/// Refuses an ID token for a contract that was accepted after a restart which a member has not confirmed. On an
-/// old disk, the others could have reused the ID of a contract that the member's own services trust.
+/// Refuses an ID token for a contract that was accepted after a restart or recovery which a member has not confirmed. On
+/// an old ledger, the others could have reused the ID of a contract that the member's own services trust.
 ///
 /// # Errors
-/// 503 `ServiceResuming`, or 500 if a record is invalid.
+/// Any error of [`obstacle`], or 500 if a record is invalid.
 pub(crate) fn check_contract_identity(tx: &mut Tx, contract: &str) -> Result {
-    for (member, restart) in absent_since_restart(tx)? {
-        if continuity::has_level(tx)
-            && tx.written(ACCEPTED_CONTRACTS, contract.as_bytes()) > tx.written(RESTARTS, restart.as_bytes())
-        {
-            let what = format!("Contract '{contract}' is newer than the restart, so each ID token in its name");
-            return Err(not_confirmed(&member, &what));
-        }
+    let mut missed: Vec<_> = absent_since_restart(tx)?
+        .into_iter()
+        .map(|(member, restart)| (member, RESTARTS, restart))
+        .collect();
+    for member in absent_since_recovery(tx) {
+        let record = records::get(tx, UNCONFIRMED_RECOVERY, member.as_bytes())?.unwrap_or_default();
+        missed.push((
+            member,
+            RECOVERIES,
+            record.get("recovery").map(Value::to_string).unwrap_or_default(),
+        ));
     }
-    Ok(())
+    missed.retain(|(_, table, event)| {
+        tx.written(ACCEPTED_CONTRACTS, contract.as_bytes()) > tx.written(table, event.as_bytes())
+    });
+    if missed.is_empty() || !continuity::has_level(tx) {
+        return Ok(());
+    }
+    let what = format!("Contract '{contract}' was accepted in its absence, so each ID token in that name");
+    obstacle(tx, &what, |member| missed.iter().any(|(absent, ..)| absent == member))?.map_or(Ok(()), Err)
 }
 
 /// Returns each voting member that has not confirmed the last restart, with the first restart that it has missed.
@@ -148,6 +162,7 @@ mod tests {
             (MEMBERS_INFO, b"absent", r#"{"status":"Active"}"#),
             (ACCEPTED_CONTRACTS, b"before", "{}"),
             (RESTARTS, b"1", "{}"),
+            (RECOVERIES, b"1", "{}"),
             (ACCEPTED_CONTRACTS, b"between", "{}"),
             (RESTARTS, b"2", "{}"),
         ]) {
@@ -155,6 +170,12 @@ mod tests {
             writes.put(table, key.to_vec(), value);
             state.apply(TxId::new(2, seqno), &writes);
         }
+        let mut recovered = Tx::new(state.clone());
+        recovered.put(UNCONFIRMED_RECOVERY, "absent", r#"{"recovery":1}"#);
+        assert_eq!(
+            ["before", "between"].map(|id| check_contract_identity(&mut recovered, id).is_ok()),
+            [true, false]
+        );
         for (row, expected) in [
             (r#"{"counter":2}"#, [true, true]),
             (r#"{"counter":2,"since":1}"#, [true, false]),

@@ -30,7 +30,7 @@ pub(super) fn check_contents(input: &CheckInput<'_>, group: &ContainerGroup<'_>,
         check::check_service(
             told("ccrgovEndpoint"),
             told("serviceCert"),
-            input.service,
+            input,
             &container.place(),
             findings,
         );

@@ -324,9 +324,9 @@ pub(super) fn check_subject(tx: &mut Tx, contract: &str, subject: &str, clock: u
         return Ok(());
     }
     check_contract(tx, contract, subject)?;
-    // The subject could belong to a contract that the restart has lost.
+    // The subject could belong to a contract that a restart or recovery has lost.
     if continuity::has_level(tx)
-        && let Some(why) = unconfirmed_members::restart_obstacle(tx, &format!("The subject '{subject}'"), |_| true)?
+        && let Some(why) = unconfirmed_members::obstacle(tx, &format!("The subject '{subject}'"), |_| true)?
     {
         return Err(why);
     }

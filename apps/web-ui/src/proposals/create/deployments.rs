@@ -283,6 +283,7 @@ pub(super) async fn render_deployment_check(actions: &[Action], visit: &PageCont
     }
     let connection = service.connection();
     let urls: Vec<String> = connection.urls().map(str::to_owned).collect();
+    let consortium = Box::pin(deployment::Consortium::read(service)).await.ok();
     let found = deployment::check(&deployment::CheckInput {
         contract,
         data: &data,
@@ -290,7 +291,7 @@ pub(super) async fn render_deployment_check(actions: &[Action], visit: &PageCont
         policy: &policy,
         accepted_policy: Some(&voted),
         service: Some(deployment::Service {
-            consortium: None,
+            consortium: consortium.as_ref(),
             urls: &urls,
             certificate: connection.service(),
         }),
