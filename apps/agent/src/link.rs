@@ -301,7 +301,7 @@ impl ServiceSource for AgentProfile {
 }
 
 impl AgentProfile {
-    /// Returns whether another command has accepted a successor, a program or a rollback since the service was opened.
+    /// Returns whether another command has changed the profile, or accepted a rollback, since the service was opened.
     fn has_changed(&self) -> bool {
         let changes = self.poll_profile(ProfileWatch::INTERVAL);
         changes.applied < changes.latest

@@ -55,6 +55,7 @@ pub(crate) fn task_url(task: &Task, contract: &str) -> String {
         TaskAction::PublishTable { .. } | TaskAction::AllowTrustedHost { tables: true, .. } => page + "#tables",
         TaskAction::RunCleanRoom { .. } if terminal_command(task).is_none() => page + "#jobs",
         TaskAction::RunCleanRoom { .. } => page + "#progress",
+        TaskAction::Upgrade { .. } => "/ui/risks".into(),
         TaskAction::GiveConsent => page + "#consent",
     }
 }

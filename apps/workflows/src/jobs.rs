@@ -46,7 +46,7 @@ pub use definition::{JobDefinition, error_output, is_job};
 pub use engine::Engine;
 pub use environment::{EnvironmentChoice, Lock, STANDARD_LOCK, environment_label, environment_name};
 pub(crate) use facts::join;
-pub use facts::{Fact, FactKind, changed_facts, format_label, list_members};
+pub use facts::{Fact, FactKind, changed_facts, format_label, list_members, name_members};
 pub use inbox::describe_runs;
 pub use inputs::{InputName, StoreChoice, format_of, identifiers};
 pub use outdated::{StopReason, StoppedJob, stopped_by, visible_grants};

@@ -114,7 +114,7 @@ fn service_error_message(error: &ClientError) -> String {
         ClientError::ServiceChanged { url, why } => format!(
             "{url} could not be verified as the expected service: {why}. The connection may have been intercepted, \
              this may be a different service, or the service may have a new certificate after a recovery. If that \
-             persists, get the current certificate from a member over a trusted channel, and restart with it."
+             persists, restart with the current certificate or anchor, obtained from a member over a trusted channel."
         ),
         ClientError::NotProven { url, why } => format!(
             "the node at {url} failed attestation: {why}. Nothing was sent to the node. Check that the node policy \

@@ -105,8 +105,8 @@ fn approval_obstacle(tx: &mut Tx, successor: &Origin) -> Result<Option<String>> 
         format!("the service has not reached format level {LEVEL}. Upgrade all nodes first")
     } else if service::status(tx)? != ServiceStatus::Open || !custody::tip(tx)?.is_settled() {
         "the service is not open, or is replacing its ledger secret".into()
-    } else if !resume::missing(tx)?.is_empty() {
-        "a member has yet to run `cgs member confirm-restart`".into()
+    } else if let Some(member) = resume::missing(tx)?.first() {
+        format!("member m[{member}] has not confirmed the last restart")
     } else if let Some(member) = find_duplicate_key(tx) {
         format!("member m[{member}] has the same recovery key as another member. It must run `cgs member renew`")
     } else if !is_bound && !tx.is_empty(OPEN_PROPOSALS) {

@@ -295,6 +295,7 @@ fn command(action: &TaskAction, contract: Option<&str>, context: &Context) -> St
             QueryTask::Run { .. } | QueryTask::Repeat { .. } | QueryTask::Follow => format!("query list {contract}"),
         },
         TaskAction::CarryOver { .. } | TaskAction::Approve { .. } | TaskAction::Review { .. } => "review".into(),
+        TaskAction::Upgrade { node } => format!("review {}", shell_word(short(node))),
         TaskAction::GiveConsent => format!("consent give {contract}"),
     }
 }

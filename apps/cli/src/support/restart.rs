@@ -20,7 +20,7 @@ pub(crate) fn describe_pending_confirmations(status: &Status, people: &MemberDir
     }
     if !status.absent.is_empty() {
         parts.push(format!(
-            "withholding the data and contracts of {} until they confirm the restart, but serves all others",
+            "withholding the data and contracts of {} until they confirm the restart, but serving all others",
             names(&status.absent)
         ));
     }

@@ -304,6 +304,19 @@ pub fn list_members(ids: &[impl AsRef<str>], names: &Names) -> String {
     join(ids.iter().map(|id| names.of(id.as_ref()).to_owned()).collect())
 }
 
+/// Replaces each `m[ID]` in a message from the service with the member's name.
+#[must_use]
+pub fn name_members(message: &str, names: &Names) -> String {
+    let mut parts = message.split("m[");
+    let start = parts.next().unwrap_or_default().to_owned();
+    parts.fold(start, |text, part| match part.split_once(']') {
+        Some((ids, rest)) if ids.split(',').all(crypto::is_sha256) => {
+            text + &list_members(&Vec::from_iter(ids.split(',')), names) + rest
+        }
+        _ => text + "m[" + part,
+    })
+}
+
 pub(crate) fn join(mut items: Vec<String>) -> String {
     items.sort();
     match items.split_last() {

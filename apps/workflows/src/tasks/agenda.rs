@@ -11,7 +11,7 @@ use super::{
 use crate::{
     check::unless_refused,
     decisions::{CarriedKind, Subject},
-    jobs::Run,
+    jobs::{Run, name_members},
     recent_contracts::recent_contracts,
 };
 
@@ -30,7 +30,7 @@ pub struct Agenda {
     pub tasks: Vec<ListedTask>,
     /// The runs that wait for something other than a runner.
     pub blocked_runs: Vec<Run>,
-    /// The contracts that wait for something that is no task, each with the service's explanation.
+    /// The contracts and upgrades that wait for something that is no task, each with the service's explanation.
     pub stalled: Vec<(String, String)>,
     /// Whether every contract and every open proposal has been examined.
     pub is_complete: bool,
@@ -57,10 +57,11 @@ impl Agenda {
     }
 
     async fn read_for(me: &str, service: &Service) -> client::Result<Self> {
-        let (members, contracts, open) = tokio::join!(
+        let (members, contracts, open, upgrades) = tokio::join!(
             service.members(),
             recent_contracts(service, MAX_CONTRACTS + 1),
-            service.open_proposals()
+            service.open_proposals(),
+            service.upgrades(|_| true)
         );
         let members = members?;
         let mut agenda = Self {
@@ -91,6 +92,23 @@ impl Agenda {
             }
         }
         agenda.add_consortium_tasks(votes?, &contracts, &members, &names);
+        // The inbox lists the upgrades that wait for the caller.
+        for upgrade in upgrades.iter().flatten().filter(|upgrade| !upgrade.awaits(me)) {
+            match (&upgrade.successor.obstacle, upgrade.successor.awaited.as_slice()) {
+                (Some(why), _) => agenda.stalled.push(("the upgrade".into(), name_members(why, &names))),
+                (None, []) => {}
+                (None, awaited) => {
+                    let task = Task::for_each(
+                        TaskAction::Upgrade {
+                            node: upgrade.id().to_owned(),
+                        },
+                        awaited,
+                        &names,
+                    );
+                    agenda.tasks.push(ListedTask { contract: None, task });
+                }
+            }
+        }
         Ok(agenda)
     }
 

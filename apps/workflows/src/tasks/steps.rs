@@ -97,7 +97,7 @@ pub(super) fn obstacle(progress: &Progress, names: &Names) -> Option<(String, Op
             .tasks
             .pop()
             .filter(|_| refusal.code == "PartyMissing");
-        return Some((refusal.message.clone(), task));
+        return Some((crate::jobs::name_members(&refusal.message, names), task));
     }
     if progress.withdrawn_by.is_empty() {
         return None;

@@ -78,6 +78,10 @@ pub enum TaskAction {
         result: String,
     },
     GiveConsent,
+    /// `node` is the successor's ID.
+    Upgrade {
+        node: String,
+    },
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -194,6 +198,7 @@ impl TaskAction {
             } => "check the query's progress",
             Self::Approve { document } => return format!("read {document}, and approve or reject it"),
             Self::Review { .. } => "review the result",
+            Self::Upgrade { .. } => "approve the upgrade of the service",
             Self::GiveConsent => "decide whether to give consent again",
         };
         fixed.to_owned()
@@ -212,6 +217,7 @@ impl TaskAction {
                 jobs: Some(JobTask::Approve { document, .. }),
                 ..
             } => Subject::Document(document.clone()),
+            Self::Upgrade { node } => Subject::Upgrade(node.clone()),
             Self::Review { result } => Subject::Result(result.clone()),
             Self::CarryOver { kind, name } => Subject::CarryOver(*kind, name.clone()),
             _ => return None,

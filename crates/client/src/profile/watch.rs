@@ -8,7 +8,7 @@ use std::{
 use super::{Profile, Profiles};
 use crate::{Result, pin::Pin};
 
-/// Watches a profile's service key, node policy, URL and accepted rollbacks.
+/// Watches a profile's service key, node policy, URL, credentials and accepted rollbacks.
 #[derive(Debug)]
 pub struct ProfileWatch {
     profiles: Profiles,
@@ -64,8 +64,7 @@ impl ProfileWatch {
         let now = Reading::take(&self.profiles, &self.name).ok()?;
         let has_new_key = !now.profile.has_service_of(&last.profile).ok()?;
         let has_accepted_rollback = now.pin_resets != last.pin_resets;
-        let has_other_nodes = now.profile.nodes != last.profile.nodes || now.profile.url != last.profile.url;
-        if !(has_new_key || has_accepted_rollback || has_other_nodes) {
+        if now.profile == last.profile && !has_accepted_rollback {
             return None;
         }
         let pin = self.profiles.pin(&self.name).ok()?;

@@ -25,8 +25,8 @@ use crate::{
 };
 
 const OUTDATED_BACKUP: &str = "A backup from before the last handover or recovery has this effect, so ask the operator \
-     to recover from a later one. If the successor was lost before its first backup, there is none: each member must \
-     then repeat `cgs login` with --replace, and run `cgs member recover --accept-rollback`";
+     to recover from a later one. If the successor was lost before its first backup, see \"If a handover fails\" in \
+     the manual: each member must then log in again with --replace, --member-cert and --member-key";
 
 /// A member's connection to a service that is being recovered.
 ///

@@ -48,7 +48,7 @@ pub(super) async fn run(_: &NodeListArgs, context: &Context) -> Result {
                         missing.join(", ")
                     };
                     context.note(format!(
-                        "{node} waits as a successor. Missing approvals: {} (see `cgs node replace --help`)",
+                        "{node} waits as a successor. Missing approvals: {} (see `cgs review --help`)",
                         one_line(&missing)
                     ));
                 }

@@ -120,14 +120,15 @@ impl WaitingUpgrade {
             lines.push("the new program will replace the old one in the join policy".into());
             lines.push(self.effect_on_anchors(session).await?);
         }
-        lines.extend(
-            successor
-                .obstacle
-                .iter()
-                .map(|why| format!("the service cannot hand over yet, because {}", one_line(why))),
-        );
+        if let Some(why) = &successor.obstacle {
+            let why = MemberDirectory::new(session.members().await?).replace_ids_in_refusal(why);
+            lines.push(format!(
+                "the upgrade cannot be approved yet, because {}",
+                one_line(&why)
+            ));
+        }
         let checked = session.check_upgrade(&self.upgrade, &self.given).await;
-        let can_approve = checked.is_ok();
+        let can_approve = checked.is_ok() && successor.obstacle.is_none();
         lines.push(match checked {
             Ok(()) if self.upgrade.program().is_none() => "no hardware protects the new node".into(),
             Ok(()) => "the evidence is valid, and shows a program that you trust".into(),
@@ -147,7 +148,7 @@ impl WaitingUpgrade {
         Ok(
             match why.or(self.retires_anchors.then_some("the upgrade fixes a vulnerability")) {
                 Some(why) => format!(
-                    "all anchors will be retired, because {why}. Each clean room in a TEE then needs a new anchor and policy"
+                    "all anchors will be retired, because {why}. Their clean rooms will need new anchors and policies"
                 ),
                 None => {
                     "clean rooms with an anchor will continue, and still trust the old key. If the upgrade fixes a \

@@ -286,6 +286,15 @@ impl PinStore<'_> {
         let Some(latest) = latest.filter(|latest| self.saved.as_ref() != Some(latest)) else {
             return;
         };
+        // A profile that has followed a handover has a later receipt, and could no longer verify this one.
+        if self
+            .profiles
+            .pin(&self.profile)
+            .is_ok_and(|kept| kept.is_some_and(|kept| kept.tx_id() >= latest.tx_id()))
+        {
+            self.saved = Some(latest);
+            return;
+        }
         match self.profiles.advance_pin(&self.profile, &latest) {
             Ok(()) => self.saved = Some(latest),
             Err(why) => self.context.note(format!(

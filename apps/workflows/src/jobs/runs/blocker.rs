@@ -18,7 +18,7 @@ use super::{
 };
 use crate::jobs::{
     environment::environment_label,
-    facts::list_members,
+    facts::name_members,
     runner_events::{Announcement, announcements, runner_events},
 };
 
@@ -46,14 +46,7 @@ impl Blocker {
     /// Says what the obstacle is and who can remove it. The text can come from a clean room, so escape it.
     #[must_use]
     pub fn describe(&self, names: &Names) -> String {
-        let mut parts = self.message.split("m[");
-        let start = parts.next().unwrap_or_default().to_owned();
-        parts.fold(start, |text, part| match part.split_once(']') {
-            Some((ids, rest)) if ids.split(',').all(crypto::is_sha256) => {
-                text + &list_members(&Vec::from_iter(ids.split(',')), names) + rest
-            }
-            _ => text + "m[" + part,
-        })
+        name_members(&self.message, names)
     }
 
     fn new(code: &str, message: impl Into<String>) -> Self {

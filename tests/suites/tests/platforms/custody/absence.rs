@@ -52,7 +52,7 @@ fn d148_absent_member_blocks_only_its_own_secrets_contracts_and_votes() -> Resul
         for _ in 0..2 {
             strict.reboot().await?;
             assert!(strict.member(0, &CONFIRM)?.contains("still waiting for"));
-            assert!(strict.member(1, &CONFIRM)?.contains("serves all others"));
+            assert!(strict.member(1, &CONFIRM)?.contains("serving all others"));
             assert_released(&room, &key);
         }
         assert_refused(&room, &own_key, RESUMING, &absent);

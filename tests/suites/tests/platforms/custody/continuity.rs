@@ -146,7 +146,7 @@ fn d149_clean_rooms_and_agents_outlive_a_reboot_a_handover_and_a_recovery() -> R
         let name = strict.service.consortium.members[1].name.clone();
         let profiles = strict.profiles(&name);
         let options = ["--profile-dir", profiles.to_str().unwrap(), "--profile", &name];
-        let _agent = Agent::start(&host.directory.join("agent"), &options, &[])?;
+        let agent = Agent::start(&host.directory.join("agent"), &options, &[])?;
         let anchor = save_anchor(&mut strict)?;
         let sidecar = start_room(&host, &strict.service.node, &anchor)?;
         assert_released(&sidecar, &key);
@@ -160,6 +160,11 @@ fn d149_clean_rooms_and_agents_outlive_a_reboot_a_handover_and_a_recovery() -> R
         assert_all_work(&strict.service.node)?;
 
         strict.member(2, &["member", "confirm-restart"])?;
+        strict.member(1, &["member", "renew"])?;
+        wait_for(&strict.service.node, async || {
+            agent.ask("GET", "/contracts", None).ok()?.expect_status(200).ok()
+        })
+        .await;
         let first = upgrade(&mut strict, &[])?;
         strict.member(2, &["member", "list"])?;
         let backup = strict.service.copy_disk()?;

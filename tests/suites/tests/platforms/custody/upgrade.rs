@@ -65,6 +65,7 @@ fn d150_three_members_upgrade_three_nodes_despite_an_election() -> Result<()> {
                 .count(),
             1
         );
+        assert!(strict.member(0, &["status"])?.contains("to approve the upgrade"));
         let untrusted = strict.member(1, &["review"])?;
         assert!(
             untrusted.contains("--image") && !untrusted.contains("to approve:"),
