@@ -117,9 +117,9 @@ async fn sign(restarts: &Restarts, member: &Member, service: &Service) -> client
     }))
 }
 
-/// Waits until the service has a new key, or needs this member to confirm a restart. Polls without the member's key, because
-/// a hardware token may need a touch for each connection. Never returns if the service does not require members to
-/// confirm restarts.
+/// Waits until the service has a new key, or needs this member to confirm a restart. Polls without the member's key,
+/// because a hardware token may need a touch for each connection. Never returns if the service does not require members
+/// to confirm restarts.
 pub(crate) async fn wait_for_restart(restarts: &Restarts, workspace: &Workspace) {
     let (Some(member), Some(link)) = (workspace.member(), &workspace.service) else {
         return std::future::pending().await;

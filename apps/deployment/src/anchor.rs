@@ -153,8 +153,9 @@ mod tests {
             (&plain, &other, true),
             (&setting(&own), &other, false),
         ] {
-            let container = json!({"name": "sidecar", "properties": {"environmentVariables": [{"name": "serviceCert", "value": setting}]}});
-            let group = json!({"type": "Microsoft.ContainerInstance/containerGroups", "properties": {"containers": [container]}});
+            let properties = json!({"environmentVariables": [{"name": "serviceCert", "value": setting}]});
+            let properties = json!({"containers": [{"name": "sidecar", "properties": properties}]});
+            let group = json!({"type": "Microsoft.ContainerInstance/containerGroups", "properties": properties});
             assert_eq!(trusts_other_key(&json!({"resources": [group]}), current), expected);
         }
     }

@@ -128,7 +128,8 @@ pub(crate) fn check_contract_identity(tx: &mut Tx, contract: &str) -> Result {
 fn absent_since_restart(tx: &mut Tx) -> Result<Vec<(String, String)>> {
     let mut absent = Vec::new();
     for (member, row) in tx.entries(RESUME_WITNESSES) {
-        let (member, row) = (records::lossy(&member), records::parse(RESUME_WITNESSES, &row)?);
+        let member = records::lossy(&member);
+        let row = records::parse(RESUME_WITNESSES, &row)?;
         let row = WitnessRecord::new(&row);
         if !row.has_confirmed() && is_active_voting_member(tx, &member)? {
             absent.push((

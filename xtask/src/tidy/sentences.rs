@@ -33,7 +33,7 @@ const TRANSPARENT_METHODS: [&str; 6] = ["as_deref", "as_ref", "as_str", "message
 /// reported, so the list can only shrink.
 const ALLOWED: [(&str, &str, &str); 24] = [
     (
-        "apps/workflows/src/jobs/runs/blocker.rs",
+        "apps/workflows/src/jobs/facts.rs",
         "message",
         "member IDs in a refusal are replaced with names, only for display",
     ),

@@ -126,7 +126,7 @@ impl Service {
     /// Runs the checks of [`Self::approve_upgrade`], and changes nothing.
     ///
     /// # Errors
-    /// [`ClientError::NotProven`] if the evidence is invalid, or if neither the profile nor `given` identifies the program.
+    /// [`ClientError::NotProven`] if the evidence is invalid, or the program is neither trusted nor `given`.
     pub async fn check_upgrade(&self, upgrade: &Upgrade, given: &TrustedPrograms) -> Result<()> {
         self.trust_for(upgrade, given).await.map(drop)
     }

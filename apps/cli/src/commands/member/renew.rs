@@ -322,7 +322,7 @@ fn show(me: &str, made: &RenewedCredentials, profiles: &[String], has_spare: boo
 fn advise(before: &Profile, made: &RenewedCredentials, has_spare: bool, context: &Context) {
     let mut text =
         "the service no longer accepts the old certificate. Update any other programs that use it, such as `cgs \
-         agent`"
+         agent` with another profile"
             .to_owned();
     if before.member_key_file.as_ref() != Some(&made.key) {
         text += ". You still need the old key to open any existing results that await your review, and \
