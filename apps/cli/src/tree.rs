@@ -24,7 +24,8 @@ pub(crate) const EVERYDAY: [(&str, &[&str]); 17] = [
 
 /// The options that the help shows for an everyday command that has more than ten. `--help-all` shows the others.
 #[rustfmt::skip]
-const EVERYDAY_OPTIONS: [(&str, &[&str]); 7] = [
+const EVERYDAY_OPTIONS: [(&str, &[&str]); 8] = [
+    ("review", &["approve", "reject", "digest", "reason", "file", "to", "accept", "image", "expect-host-data", "retire-anchors"]),
     ("contract propose", &["file", "for", "owner", "node-host", "until", "budget", "host-here", "container-policy", "vote"]),
     ("contract amend", &["add-owner", "file", "until", "limit", "budget", "new-id", "first-reviewer", "as", "vote"]),
     ("data provide", &["name", "raw", "sheet", "to", "accept", "allow-trusted-host", "share-columns", "column", "person", "widen"]),

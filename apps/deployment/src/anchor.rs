@@ -110,7 +110,7 @@ mod tests {
             let entry = json!({"digest": hex::encode(crypto::sha256(record.as_bytes())), "seqno": 1, "record": record});
             custody.chain.push(&serde_json::from_value(entry).unwrap()).unwrap();
         }
-        let member = json!({"memberId": voter, "status": "Active", "certificate": member.to_pem(), "memberData": null});
+        let member = json!({"memberId": voter, "status": "Active", "certificate": member.to_pem(), "memberData": null, "recoveryRole": "Participant"});
         Consortium {
             custody,
             members: vec![serde_json::from_value(member).unwrap()],

@@ -57,8 +57,9 @@ pub(crate) enum ServiceCommand {
     ///
     ///   cgs service certificate > service_cert.pem
     ///
-    /// A clean room in a TEE needs a new policy whenever this certificate is replaced, unless its file also
-    /// has an anchor. The anchor lists the members that must approve each new key, and is read from the service.
+    /// A clean room in a TEE needs a new policy whenever this certificate is replaced, unless its file
+    /// also has an anchor. The anchor lists the members that must approve each new key, and is read from
+    /// the service.
     ///
     ///   cgs service certificate --anchor --contract study > service_cert.pem
     #[command(verbatim_doc_comment)]

@@ -247,9 +247,13 @@ fn d43_lost_key_does_not_block_other_members_contracts_after_restart() {
     for member in [&me, &ada] {
         member.run_line("member witness").expect_exit(0);
     }
-    assert_eq!((released(&node), awaited(&me)), ([503, 503], vec!["birch".to_owned()]));
+    assert_eq!((released(&node), awaited(&me)), ([200, 503], Vec::new()));
     me.run_line("member remove birch --vote").expect_exit(0);
-    assert_eq!(released(&node), [503, 503], "not all others have agreed");
+    let status = me.run_line("status").expect_exit(0);
+    assert!(
+        status.contains("withholding the data and contracts of birch"),
+        "not all others have agreed: {status}"
+    );
     agree(&[&ada]);
     assert_eq!((released(&node), awaited(&me)), ([200, 503], Vec::new()));
     let status = me.run_line("status").expect_exit(0);

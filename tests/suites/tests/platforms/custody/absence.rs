@@ -56,6 +56,12 @@ fn d148_absent_member_blocks_only_its_own_secrets_contracts_and_votes() -> Resul
             assert_released(&room, &key);
         }
         assert_refused(&room, &own_key, RESUMING, &absent);
+        assert_refused(
+            &room,
+            "/oauth/token?aud=vault&tenantId=t&sub=lost",
+            RESUMING,
+            "The subject",
+        );
         assert_refused(&joint, &key, RESUMING, &absent);
         store(&strict).await?.expect_status(503)?;
 

@@ -144,6 +144,9 @@ fn d149_room_waits_for_each_signer_and_receives_only_their_secrets() -> Result<(
         strict.add_member().await?;
         let anchor = save_anchor(&mut strict)?;
         let room = start_room(&host, &strict.service.node, &anchor)?;
+        let delegate = json!({"type": "add", "claims": {"x-ms-sevsnpvm-hostdata": "ab".repeat(32)}});
+        let delegated = room.send("POST", &format!("/cleanroompolicy/delegates{key}"), &delegate)?;
+        assert_eq!(delegated.json(403)?["error"]["code"], "AnchorRefused");
         let outsider = &strict.service.consortium.members[2];
         let api = strict.service.node.api(Some(outsider))?;
         api.put("/app/contracts/c/secrets/key", &json!({"value": "the key"}))
