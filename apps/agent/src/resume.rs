@@ -131,9 +131,9 @@ pub(crate) async fn wait_for_restart(restarts: &Restarts, workspace: &Workspace)
             is_witnessed = mode(link).await.map(|mode| mode == WITNESSED);
         }
         match is_witnessed {
-            None => {}
             Some(false) => return std::future::pending().await,
-            Some(true) => {
+            // A service with a new key does not report its mode to the old connection.
+            None | Some(true) => {
                 let status = async { link.without_identity()?.resume_status().await };
                 let event = match status.await {
                     Ok(status) => status

@@ -49,7 +49,9 @@ impl Workloads {
             workloads
                 .rooms
                 .push(ChildGuard(room.stdout(log.try_clone()?).stderr(log).spawn()?));
-            wait_for_text(|| workloads.log(purpose), "ready for")?;
+            // The first start installs libraries, which can take minutes on a busy machine.
+            let is_ready = (0..10).any(|_| wait_for_text(|| workloads.log(purpose), "ready for").is_ok());
+            assert!(is_ready, "{}", workloads.log(purpose));
         }
         workloads.run("job propose jobs count.sql --runs 12 --vote")?;
         workloads.run("query propose queries count.sql --vote")?;
@@ -68,7 +70,8 @@ impl Workloads {
             "PATH",
             format!("{}:{}", std::env::var("PATH").unwrap(), sandbox.display()),
         );
-        command.env("XDG_DATA_HOME", repository().join("target/data"));
+        // The Python tests install into `target/data` under a lock that cgs does not take.
+        command.env("XDG_DATA_HOME", repository().join("target/continuity-data"));
         command
     }
 
@@ -145,7 +148,14 @@ fn d149_clean_rooms_and_agents_outlive_a_reboot_a_handover_and_a_recovery() -> R
         )?;
         let name = strict.service.consortium.members[1].name.clone();
         let profiles = strict.profiles(&name);
-        let options = ["--profile-dir", profiles.to_str().unwrap(), "--profile", &name];
+        let options = [
+            "--profile-dir",
+            profiles.to_str().unwrap(),
+            "--profile",
+            &name,
+            "--watch-interval",
+            "5",
+        ];
         let agent = Agent::start(&host.directory.join("agent"), &options, &[])?;
         let anchor = save_anchor(&mut strict)?;
         let sidecar = start_room(&host, &strict.service.node, &anchor)?;
