@@ -4,16 +4,17 @@
 // the contract, the analysis or the secret is also its own. Clean rooms had also met a policy, and no departure had ended a consent
 // (departures.mjs).
 
+import { firstMissedEvents, isUnconfirmed } from "./absences.mjs";
 import { POLICIES, lineageOf, membersWhoDecide } from "./charges.mjs";
 import { hasContinuityLevel } from "./continuity.mjs";
 import { hasCustodyLevel } from "./custody-chain.mjs";
 import { departedApprover, hasRemovedOwner, predatesDepartures, votelessKey, withdrawalCounts } from "./departures.mjs";
 import { compareWrites } from "./expected-writes.mjs";
 import { jobOf } from "./jobs.mjs";
-import { awaited as unconfirmedVoters, decides, expectedVoters, firstMissedRestart, hasVote } from "./resumes.mjs";
+import { awaited as unconfirmedVoters, decides, expectedVoters, hasVote } from "./resumes.mjs";
 import {
   ACCEPTED_CONTRACTS, ACCEPTED_USER_DOCUMENTS, CHARGES, CONTRACT_TERMS, DOCUMENT_STATUS, EXECUTION_STATUS, MEMBERS_INFO,
-  NEXT_POLICIES, QUESTIONS, RECOVERIES, RECOVERY_CONFIRMATIONS, RELEASES, RESULT_STEPS, RESUMES, RESUME_WITNESSES, USERS_CERTS,
+  NEXT_POLICIES, QUESTIONS, RECOVERIES, RECOVERY_CONFIRMATIONS, RELEASES, RESULT_STEPS, RESUME_WITNESSES, USERS_CERTS,
   USER_IDENTITIES, VOTELESS_WITHDRAWALS,
 } from "./tables.mjs";
 import { policyOf } from "./software.mjs";
@@ -22,6 +23,8 @@ import { leavingMembers } from "./waits.mjs";
 
 // Claims that admit software by the signature of its maker.
 const MAKER = /software-issuer$/;
+// The start of the subject in a trusted host's ID token.
+const TRUSTED_HOST = "urn:cgs:trusted-host:subject:";
 
 export function checkConsent(entry, state, report) {
   for (const table of [RELEASES, CHARGES, RESULT_STEPS]) {
@@ -97,7 +100,7 @@ function faultOfOpening(contract, step, state) {
   return faultOf(contract, step, state, { isRetained: true }) ?? faultOf(latest, wholeContract, state);
 }
 
-function faultOf(contract, { analysis, item, kind, time }, state, { isRetained = false } = {}) {
+function faultOf(contract, { analysis, item, kind, subject, time }, state, { isRetained = false } = {}) {
   if (state.get(ACCEPTED_CONTRACTS, contract) === undefined) {
     return "one of a contract that was not accepted";
   }
@@ -116,7 +119,7 @@ function faultOf(contract, { analysis, item, kind, time }, state, { isRetained =
   const isSecret = ["secret", "owner-token"].includes(kind);
   const isOwner = (id) => isSecret && item.startsWith(`${id}_`);
   const hasPart = (id) => isParty(id) || approvers.includes(id) || isOwner(id);
-  const absent = absentSinceRestart(state).find((id) => hasPart(id) || (kind === "token" && isAcceptedInAbsence(contract, id, state)));
+  const absent = absentSinceRestart(state).find(hasPart) ?? (kind === "token" ? absentForToken(contract, subject, state) : undefined);
   const awaited = absent ?? awaitedSinceRecovery(contract, terms ?? {}, state);
   if (awaited !== undefined) {
     return `one before member ${awaited} had signed the state of the service`;
@@ -157,16 +160,26 @@ function absentSinceRestart(state) {
 }
 
 /**
- * Such a contract gets no ID token. On an old disk, the others could have reused an ID that the member's own services trust.
+ * On an old ledger, the others could have reused an ID that an absent member's own services trust. A contract that was accepted in
+ * its absence therefore gets no ID token, and other contracts get tokens only for their own IDs.
  * @param {string} contract
- * @param {string} member
+ * @param {string | undefined} subject
  * @param {import("./state.mjs").View} state
- * @returns {boolean} Whether the contract was accepted after the first restart that the member has missed.
+ * @returns {string | undefined} A member whose absence forbids the token.
  */
-function isAcceptedInAbsence(contract, member, state) {
-  const restarted = state.written(RESUMES, String(firstMissedRestart(state, binaryOf(member)))) ?? 0;
-  return hasContinuityLevel(state) && state.written(ACCEPTED_CONTRACTS, contract) > restarted;
+function absentForToken(contract, subject, state) {
+  if (!hasContinuityLevel(state)) {
+    return undefined;
+  }
+  const isOwn = (id) => [id, TRUSTED_HOST + binaryOf(id).replace(/[^\w.-]/g, percentEncoded)].includes(subject);
+  const isForeign = subject !== undefined && !lineageOf(textOf(contract), state).some(isOwn);
+  const voters = absentSinceRestart(state);
+  const isAbsent = (id) => voters.includes(id) || (isUnconfirmed(state, binaryOf(id)) && infoOf(id, state) !== undefined);
+  const accepted = state.written(ACCEPTED_CONTRACTS, contract);
+  return [...firstMissedEvents(state)].find(([id, first]) => isAbsent(id) && (isForeign || accepted > first))?.[0];
 }
+
+const percentEncoded = (byte) => `%${byte.charCodeAt(0).toString(16).toUpperCase().padStart(2, "0")}`;
 
 // Whether a member has not confirmed the last restart.
 function isAwaited(id, state) {

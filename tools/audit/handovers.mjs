@@ -17,7 +17,7 @@ import { awaited } from "./resumes.mjs";
 import { serviceKeyOf } from "./signed-payloads.mjs";
 import { ONLY, binaryOf, jsonOf, sortedJson } from "./state.mjs";
 import { COSE_SIGNATURES, FORMAT, HANDOVER, OPEN_PROPOSALS, SERVICE_INFO, SIGNATURES, TREE } from "./tables.mjs";
-import { applyTerms } from "./upgrade-terms.mjs";
+import { applyTerms, requestRetirement, retireAnchorsIfDue } from "./upgrade-terms.mjs";
 
 const LEVEL = 4;
 const DRILL_VALIDITY_SECONDS = 400 * 86_400;
@@ -32,6 +32,7 @@ export function approveSuccessor(draft, signed) {
     checkDrills(draft, signed.createdAt);
   }
   storeApproval(draft, recoveryCount(draft) + 1, signed);
+  requestRetirement(draft, signed.terms);
 }
 
 // Repeats the final transaction; throws if the service must refuse it. Tests replace `verify`, because they cannot obtain a
@@ -46,6 +47,7 @@ export function concludeHandover(draft, entry, verify = verifyOrigin) {
   const isApproved = approvals.every((stored) => isDeepStrictEqual(stored?.approval.origin, key.origin) && holds(draft, stored.approval));
   check(approvals.length > 0 && isApproved, "not every voting member has approved the successor");
   verify(key);
+  retireAnchorsIfDue(draft);
   if (approvals.some(({ terms }) => terms !== undefined)) {
     // The earliest date counts, so that one member's wrong clock cannot make the drills look old.
     checkDrills(draft, Math.min(...approvals.map(({ createdAt }) => createdAt)));

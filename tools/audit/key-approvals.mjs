@@ -35,8 +35,7 @@ export function verifyApproval(entry, state) {
 }
 
 /**
- * Anyone who can read the ledger can replay an approval, so an approval never replaces a later one. Nor does the approval of a
- * successor drop a retirement of the anchors.
+ * Anyone who can read the ledger can replay an approval, so an approval never replaces a later one.
  * @param {import("./state.mjs").Draft} draft
  * @param {number} recovery
  * @param {SignedApproval} signed
@@ -44,8 +43,7 @@ export function verifyApproval(entry, state) {
 export function storeApproval(draft, recovery, { member, message, createdAt, approval, terms }) {
   const stored = storedApproval(draft, recovery, member);
   check(!isDeepStrictEqual([stored?.approval, stored?.terms], [approval, terms]), "an approval that the member had already given");
-  const dropsRetirement = approval.custody !== null && stored?.terms?.retireAnchors && !terms?.retireAnchors;
-  const isSuperseded = dropsRetirement || (stored?.approval.custody === approval.custody && stored.createdAt > createdAt);
+  const isSuperseded = stored?.approval.custody === approval.custody && stored.createdAt > createdAt;
   check(!isSuperseded, "the member has since approved another service key");
   draft.put(KEY_APPROVALS, `${recovery}.${member}`, message);
 }

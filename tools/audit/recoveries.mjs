@@ -12,6 +12,8 @@
 
 import { X509Certificate } from "node:crypto";
 
+import { firstMissedEvents } from "./absences.mjs";
+import { hasContinuityLevel } from "./continuity.mjs";
 import { noteCompletedRecovery, recordEvent } from "./custody.mjs";
 import { issueShares } from "./effects.mjs";
 import { currentOrigin, isHandover, recordedOrigin } from "./origins.mjs";
@@ -68,7 +70,9 @@ function begin(step, last) {
   checkNewKey(draft, entry, attested?.origin);
   const handover = isHandover(attested?.origin) || undefined;
   const recovery = (earlier.recovery_count ?? 0) + 1;
+  const absent = hasContinuityLevel(draft) ? firstMissedEvents(draft) : new Map();
   draft.put(RECOVERIES, String(recovery), binaryOf(sortedJson({
+    absentSince: absent.size > 0 ? Object.fromEntries(absent) : undefined,
     createTransactionId: created,
     firstTransactionId: earlier.current_service_create_txid ?? null,
     handover,

@@ -11,7 +11,9 @@ import { hasContinuityLevel } from "./continuity.mjs";
 import { isQuorum, latestEpoch } from "./custody-chain.mjs";
 import { readRequest } from "./requests.mjs";
 import { ONLY, binaryOf, byKey, jsonOf, textOf } from "./state.mjs";
-import { CHARGES, MEMBERS_ACKS, MEMBERS_INFO, PROPOSALS, RELEASES, RESUMES, RESUME_MODE, RESUME_WITNESSES } from "./tables.mjs";
+import {
+  ACCEPTED_ROLLBACKS, CHARGES, MEMBERS_ACKS, MEMBERS_INFO, PROPOSALS, RELEASES, RESUMES, RESUME_MODE, RESUME_WITNESSES,
+} from "./tables.mjs";
 import { leavingMembers } from "./waits.mjs";
 
 export class Resumes {
@@ -105,11 +107,12 @@ export function expectedVoters(view) {
 /**
  * @param {import("./state.mjs").View} view
  * @param {string} member
- * @returns {number | undefined} The first of the restarts that the member has missed in a row, up to the last restart.
+ * @returns {number | undefined} The first of the restarts that the member has missed in a row, up to the last restart. A
+ *   confirmation does not count while the member has accepted a rollback.
  */
 export function firstMissedRestart(view, member) {
   const { counter, request, since } = jsonOf(view.get(RESUME_WITNESSES, member)) ?? {};
-  return request === undefined ? (since ?? counter) : undefined;
+  return request === undefined || view.get(ACCEPTED_ROLLBACKS, member) !== undefined ? (since ?? counter) : undefined;
 }
 
 /**

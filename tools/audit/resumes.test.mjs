@@ -12,7 +12,8 @@ import { commit, differencesOf, entryOf, entryWithEvents, serviceAt, signApprova
 import { ONLY, sortedJson } from "./state.mjs";
 import {
   ACCEPTED_CONTRACTS, ACCEPTED_USER_DOCUMENTS, CHARGES, CONSTITUTION, CONTRACT_TERMS, COSE_HISTORY, MEMBERS_INFO, OPEN_PROPOSALS,
-  PROPOSALS, PROPOSALS_INFO, RELEASES, RESULT_STEPS, RESUMES, RESUME_MODE, RESUME_WITNESSES, SERVICE_INFO, WAITS,
+  PROPOSALS, PROPOSALS_INFO, RECOVERIES, RELEASES, RESULT_STEPS, RESUMES, RESUME_MODE, RESUME_WITNESSES, SERVICE_INFO,
+  UNCONFIRMED_RECOVERY, WAITS,
 } from "./tables.mjs";
 
 const ID = "ab".repeat(32);
@@ -92,6 +93,19 @@ test("a contract that was accepted in a voter's absence gets no ID token", () =>
   assert.match(release("token", 1), /before member birch/);
   assert.equal(release("token", undefined), "");
   assert.equal(release("signature", 1), "");
+});
+
+test("a recovery does not move the start of an absence, and foreign subjects wait for every member", () => {
+  const release = (absentSince, subject) => {
+    const state = serviceAt(7, [[`${POLICIES}study`, "claim", ["value"]]]);
+    commit(state, entryOf([[ACCEPTED_CONTRACTS, "study", {}], [CONTRACT_TERMS, "study", { terms: { parties: ["ada"] } }]], 3));
+    commit(state, entryOf([[RECOVERIES, "1", { absentSince }], [UNCONFIRMED_RECOVERY, "birch", { recovery: 1 }]], 4));
+    return differencesOf(checkConsent, entryOf([[RELEASES, "study", { policy: "contract", kind: "token", subject }]]), state);
+  };
+  assert.match(release({ birch: 2 }, "study"), /before member birch/);
+  assert.equal(release({ ada: 2 }, "study"), "");
+  assert.equal(release(undefined, "urn:cgs:trusted-host:subject:study"), "");
+  assert.match(release(undefined, "lost"), /before member birch/);
 });
 
 test("a voter is suspended only for proposals from before the restart", () => {

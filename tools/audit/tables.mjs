@@ -87,6 +87,7 @@ export const RESUME_WITNESSES = "public:cgs.resume_witnesses";
 export const RESULT_STEPS = "public:cgs.result_steps";
 export const RESULTS = "public:cgs.results-";
 export const RETIRED_ANCHORS = "public:cgs.retired_anchors";
+export const RETIREMENT_DUE = "public:cgs.retirement_due";
 export const SECRETS = "public:ccf.internal.historical_encrypted_ledger_secret";
 export const RUNNING_TIME = "public:cgs.running_time";
 export const SIGNED_CONSENT = "public:cgs.signed_consent";

@@ -1,14 +1,15 @@
 // The terms on which a member approves a successor, which are JSON text in the approval's protected header `cgs.upgrade`.
 //
 //   cgs.handover_nodes    by node ID: the ID of the successor's key, until the node joins without a vote (nodes.mjs)
+//   cgs.retirement_due    true, from a request to retire the anchors until the next handover
 //   cgs.retired_anchors   by service key ID: true if clean rooms must stop trusting that key and all earlier keys
 
 import { hasContinuityLevel } from "./continuity.mjs";
 import { check } from "./expected-writes.mjs";
 import { currentOrigin, isBound } from "./origins.mjs";
 import { serviceKeyOf } from "./signed-payloads.mjs";
-import { binaryOf, isReadable } from "./state.mjs";
-import { HANDOVER_NODES, NODES_SNP_HOST_DATA, NODES_SNP_MEASUREMENTS, RETIRED_ANCHORS } from "./tables.mjs";
+import { ONLY, binaryOf, isReadable } from "./state.mjs";
+import { HANDOVER_NODES, NODES_SNP_HOST_DATA, NODES_SNP_MEASUREMENTS, RETIRED_ANCHORS, RETIREMENT_DUE } from "./tables.mjs";
 import { parseUniqueJson } from "./unique-json.mjs";
 
 /** @typedef {{ nodes: Set<string>, retireAnchors: boolean }} UpgradeTerms */
@@ -44,7 +45,26 @@ export function parseTerms(header) {
 }
 
 /**
- * Adds the terms' writes to the final transaction. One member can retire the anchors, but a node needs every approval.
+ * One member's request outlives its approval, its membership and any recovery.
+ * @param {import("./state.mjs").Draft} draft
+ * @param {UpgradeTerms | undefined} terms
+ */
+export function requestRetirement(draft, terms) {
+  if (terms?.retireAnchors && !draft.has(RETIREMENT_DUE, ONLY)) {
+    draft.put(RETIREMENT_DUE, ONLY, "true");
+  }
+}
+
+/** @param {import("./state.mjs").Draft} draft The final transaction, whose approvals need not have terms. */
+export function retireAnchorsIfDue(draft) {
+  if (draft.has(RETIREMENT_DUE, ONLY)) {
+    draft.put(RETIRED_ANCHORS, serviceKeyOf(draft), "true");
+    draft.remove(RETIREMENT_DUE, ONLY);
+  }
+}
+
+/**
+ * Adds the terms' writes to the final transaction. A node needs every approval.
  * @param {import("./state.mjs").Draft} draft
  * @param {import("./origins.mjs").Origin} successor
  * @param {(UpgradeTerms | undefined)[]} given The terms of each voter, of which at least one has some.
@@ -55,9 +75,6 @@ export function applyTerms(draft, successor, given) {
     if (given.every((terms) => terms?.nodes.has(node))) {
       draft.put(HANDOVER_NODES, binaryOf(node), binaryOf(successor.serviceKey));
     }
-  }
-  if (given.some((terms) => terms?.retireAnchors)) {
-    draft.put(RETIRED_ANCHORS, serviceKeyOf(draft), "true");
   }
   replaceProgram(draft, currentOrigin(draft).binding.program, successor.binding.program);
 }

@@ -14,7 +14,7 @@ import {
 import { Draft, ONLY, State, sortedJson } from "./state.mjs";
 import {
   FORMAT, HANDOVER, HANDOVER_NODES, KEY_APPROVALS, NODES_CLAIMS, NODES_INFO, NODES_SNP_HOST_DATA, NODES_SNP_MEASUREMENTS, REHEARSALS,
-  RENEWALS, RETIRED_ANCHORS,
+  RENEWALS, RETIRED_ANCHORS, RETIREMENT_DUE,
 } from "./tables.mjs";
 import { Outside } from "./ungoverned-writes.mjs";
 
@@ -24,14 +24,15 @@ const NEXT = { ...SUCCESSOR, binding: { ...BINDING, program: { ...BINDING.progra
 const POLICY = [[NODES_SNP_MEASUREMENTS, measurement, ALLOWED], [NODES_SNP_HOST_DATA, hostData, '""']];
 const NEW_POLICY = [[NODES_SNP_MEASUREMENTS, measurement, null], [NODES_SNP_MEASUREMENTS, "cd", ALLOWED]];
 const NO_DRILL = [REHEARSALS, "birch", null];
-const RETIREMENT = [RETIRED_ANCHORS, FIRST.id, true];
+const REQUEST = [RETIREMENT_DUE, ONLY, true];
+const RETIREMENT = [[RETIRED_ANCHORS, FIRST.id, true], [RETIREMENT_DUE, ONLY, null]];
 
 const bound = (rows = [], level = 7) => serviceAt(level, [...POLICY, ...rows], BINDING);
 const header = (text) => ({ headers: { "cgs.upgrade": text } });
 const terms = (nodes = [], retireAnchors = false) => header(JSON.stringify({ nodes, retireAnchors }));
 const listed = (node) => [HANDOVER_NODES, node, SECOND.id];
-const approval = (state, member, { origin = NEXT, custody = tipOf(state).head, ...signing }) =>
-  entryOf([[KEY_APPROVALS, `1.${member}`, signApproval(member, { origin, custody }, signing)]]);
+const approval = (state, member, { origin = NEXT, custody = tipOf(state).head, rows = [], ...signing }) =>
+  entryOf([[KEY_APPROVALS, `1.${member}`, signApproval(member, { origin, custody }, signing)], ...rows]);
 const approve = (state, options) =>
   differencesOf((entry, _, report) => isServiceKeyStep({ entry, state, report }), approval(state, "ada", options), state);
 const approved = (ada, birch, state = bound()) => commit(commit(state, approval(state, "ada", ada)), approval(state, "birch", birch));
@@ -75,13 +76,20 @@ test("with terms, the drills are counted at the final transaction, by the earlie
 });
 
 test("an approval cannot undo later terms or a retirement", () => {
-  const state = approved(terms(["a", "b"], true), {});
+  const state = approved({ ...terms(["a", "b"], true), rows: [REQUEST] }, {});
   assert.match(approve(state, terms(["b", "a", "a"], true)), /already given/);
-  for (const replayed of [{}, terms(), { ...terms(), at: NOW + 1 }, { ...terms([], true), at: NOW - 1 }]) {
-    assert.match(approve(state, replayed), /since approved/);
-  }
+  assert.match(approve(state, { ...terms([], true), at: NOW - 1 }), /since approved/);
   assert.equal(approve(state, { ...terms([], true), at: NOW + 1 }), "");
-  assert.equal(approve(approved(terms(), {}), terms([], true)), "");
+  assert.match(approve(state, { ...terms(), at: NOW + 1, rows: [[RETIREMENT_DUE, ONLY, null]] }), /retirement_due/);
+});
+
+test("a request to retire the anchors is stored, and any later handover meets it", () => {
+  assert.equal(approve(bound(), { ...terms([], true), rows: [REQUEST] }), "");
+  assert.match(approve(bound(), terms([], true)), /retirement_due/);
+  assert.match(approve(bound(), { ...terms(), rows: [REQUEST] }), /retirement_due/);
+  const state = approved({}, {}, bound([REQUEST]));
+  assert.equal(conclude(state, RETIREMENT), "");
+  assert.match(conclude(state), /retired_anchors/);
 });
 
 test("a stored approval survives elections and nothing else", () => {
@@ -94,13 +102,13 @@ test("a stored approval survives elections and nothing else", () => {
 });
 
 test("the final transaction writes exactly what the terms decide", () => {
-  const state = approved(terms(["a", "b"]), terms(["b", "c"], true), bound([[HANDOVER_NODES, "earlier", FIRST.id]]));
-  const rows = [...NEW_POLICY, [HANDOVER_NODES, "earlier", null], listed("b"), RETIREMENT];
+  const state = approved(terms(["a", "b"]), terms(["b", "c"], true), bound([[HANDOVER_NODES, "earlier", FIRST.id], REQUEST]));
+  const rows = [...NEW_POLICY, [HANDOVER_NODES, "earlier", null], listed("b"), ...RETIREMENT];
   assert.equal(conclude(state, rows), "");
   rows.forEach((_, index) => assert.notEqual(conclude(state, rows.toSpliced(index, 1)), ""));
   assert.match(conclude(state, [...rows, listed("a")]), /handover_nodes/);
   assert.equal(conclude(approved(terms(["a"]), {}), NEW_POLICY), "");
-  assert.match(conclude(approved(terms(), terms()), [...NEW_POLICY, RETIREMENT]), /retired_anchors/);
+  assert.match(conclude(approved(terms(), terms()), [...NEW_POLICY, ...RETIREMENT]), /retired_anchors/);
   assert.match(conclude(approved({}, {}), NEW_POLICY), /measurements/);
   assert.equal(conclude(approved(terms(["a"], true), terms(["a"]), bound([], 6))), "");
 });
@@ -128,7 +136,7 @@ test("a node that was approved with the current key joins once without a vote", 
 });
 
 test("other transactions cannot write approved nodes, retirements or renewals", () => {
-  for (const table of [HANDOVER_NODES, RETIRED_ANCHORS, RENEWALS]) {
+  for (const table of [HANDOVER_NODES, RETIRED_ANCHORS, RETIREMENT_DUE, RENEWALS]) {
     for (const rows of [[[table, "key", "forged"]], [[table, "key", null]]]) {
       [2, 6, 7].forEach((level) => assert.ok(undecided(rows, bound([[table, "key", "kept"]], level)).startsWith(table)));
       assert.ok(differencesOf(checkFirstCustody, entryOf(rows), new State()).startsWith(table));

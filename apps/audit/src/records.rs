@@ -62,8 +62,9 @@ const MEMBER_KEY_TABLES: [&str; 2] = [MEMBER_CERTIFICATES, MEMBER_KEYS];
 const DECISION_INPUT_TABLES: [&str; 5] = [WAITS, RUNNING_TIME, DOCUMENT_CONSENT, REHEARSALS, SHARE_PROOFS];
 
 /// Tables on which the rules for rekeying and departures depend.
-const CUSTODY_TABLES: [&str; 10] = [
+const CUSTODY_TABLES: [&str; 11] = [
     HANDOVER_NODES,
+    protocol::tables::RETIREMENT_DUE,
     ORIGINS,
     KEY_APPROVALS,
     HANDOVER,

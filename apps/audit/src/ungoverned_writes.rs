@@ -33,7 +33,7 @@ use protocol::{
     nodes::NodeRecord,
     tables::{
         AWAITED_JOIN_POLICY, DEPARTURES, HANDOVER, HANDOVER_NODES, KEY_APPROVALS, MEMBER_CONFIRMATIONS, ORIGINS,
-        RENEWALS, RETIRED_ANCHORS,
+        RENEWALS, RETIRED_ANCHORS, RETIREMENT_DUE,
     },
 };
 use serde_json::Value;
@@ -49,7 +49,7 @@ use crate::{
 const GOVERNANCE: &str = "public:ccf.gov.";
 /// Tables in which the service tracks proposals, signed requests and member keys. Like the governance tables, they are
 /// checked for writes that no governance decision explains.
-const PROPOSAL_RECORDS: [&str; 18] = [
+const PROPOSAL_RECORDS: [&str; 19] = [
     OPEN_PROPOSALS,
     // The service computes `OPEN_SUBJECTS` on demand for scripts and never stores it, so any write to it in the ledger
     // is forged.
@@ -69,6 +69,7 @@ const PROPOSAL_RECORDS: [&str; 18] = [
     AWAITED_JOIN_POLICY,
     HANDOVER_NODES,
     RETIRED_ANCHORS,
+    RETIREMENT_DUE,
     RENEWALS,
 ];
 /// Settings that never change after the first transaction.

@@ -3,6 +3,7 @@
 //! Any constitution rule that Rust code needs is defined once, in this crate. The service, `client` and everything
 //! built on `client` use these definitions.
 
+pub mod absence;
 mod acknowledgement;
 pub mod action_names;
 mod actions;

@@ -127,6 +127,9 @@ pub const AWAITED_JOIN_POLICY: &str = "public:cgs.awaited_join_policy";
 /// node joins.
 pub const HANDOVER_NODES: &str = "public:cgs.handover_nodes";
 
+/// The single record `true`, from a member's request to retire the anchors until the next handover retires them.
+pub const RETIREMENT_DUE: &str = "public:cgs.retirement_due";
+
 /// Maps to `true` the ID of each service key whose anchors, and all earlier anchors, a member has retired in a handover.
 pub const RETIRED_ANCHORS: &str = "public:cgs.retired_anchors";
 

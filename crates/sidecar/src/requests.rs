@@ -368,11 +368,9 @@ impl CleanRoom {
     /// Sends a request with evidence and parses its unencrypted response.
     async fn fetch<T: DeserializeOwned>(&self, rest: &str) -> Result<Committed<T>> {
         let path = self.path(rest)?;
-        parse(
-            &self
-                .send(Method::POST, &path, self.credentials.proof().await?, Retry::Idempotent)
-                .await?,
-        )
+        // The key shows the service which anchor the evidence declares, if any (D152).
+        let body = self.credentials.body_with_key().await?;
+        parse(&self.send(Method::POST, &path, body, Retry::Idempotent).await?)
     }
 
     /// Sends signed data with evidence.

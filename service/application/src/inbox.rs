@@ -21,7 +21,7 @@ use crate::{
     },
     rehearsals, results, software,
     terms::{self, CONTRACT_TERMS, LowLimit},
-    unconfirmed_members, user_proposals,
+    user_proposals,
 };
 
 /// Maximum number of a proposal's actions to include in an inbox item.
@@ -224,9 +224,16 @@ fn restart_item(tx: &mut Tx, me: &str) -> Result<Option<Value>> {
 /// the removal.
 fn removal_items(tx: &mut Tx, me: &str) -> Result<Vec<Value>> {
     let mut items = Vec::new();
-    for (proposal, wait) in unconfirmed_members::pending_removals(tx)? {
-        let until = WaitRecord::new(&wait).until;
-        for member in unconfirmed_members::removed_members(&wait) {
+    for (proposal, wait) in tx.entries(records::WAITING_DECISIONS) {
+        let wait = records::parse(records::WAITING_DECISIONS, &wait)?;
+        let is_over = ["endedBy", "over"].into_iter().any(|end| wait.get(end).is_some());
+        if is_over || !proposals::is_open(tx, &proposal)? {
+            continue;
+        }
+        let proposal = records::lossy(&proposal);
+        let wait = WaitRecord::new(&wait);
+        let until = wait.until;
+        for member in wait.members.iter().filter_map(Value::as_str) {
             let kind = if member == me { "ownRemoval" } else { "removal" };
             items.push(json!({ "kind": kind, "id": proposal, "memberId": member, "until": until }));
         }

@@ -7,7 +7,7 @@ use std::{borrow::Cow, collections::BTreeMap, fmt::Display};
 
 use bytes::Bytes;
 use handler::{ApiError, Input, Output, Result, StoredJson, is_truthy};
-use kv::Tx;
+use kv::{Tx, TxId};
 pub(crate) use ledger::tables::{
     CONSTITUTION, COSE_HISTORY, MEMBERS_ACKS, MEMBERS_CERTS, MEMBERS_INFO, PROPOSALS, PROPOSALS_INFO, USERS_CERTS,
     USERS_INFO,
@@ -121,6 +121,12 @@ pub(crate) fn invalid_record(table: &str, why: impl Display) -> ApiError {
 /// Returns a record's version, which is the ID of the transaction that last wrote it.
 pub(crate) fn version(tx: &mut Tx, table: &str, id: &str) -> Option<String> {
     tx.written(table, id.as_bytes()).map(|written| written.to_string())
+}
+
+/// Returns the latest transaction that wrote one of a table's current records.
+pub(crate) fn last_written(tx: &mut Tx, table: &str) -> Option<TxId> {
+    let keys = tx.keys_after(table, None, usize::MAX);
+    keys.iter().filter_map(|key| tx.written(table, key)).max()
 }
 
 /// Returns the keys of a table that extend `prefix`, in order, without reading the rest of the table.

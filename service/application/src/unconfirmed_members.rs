@@ -7,42 +7,12 @@
 
 use handler::{ApiError, Result};
 use kv::Tx;
-use protocol::{
-    codes, continuity,
-    tables::{ACCEPTED_ROLLBACKS, RECOVERIES},
-};
-use serde_json::Value;
+use protocol::{absence, codes, continuity, tables::ACCEPTED_ROLLBACKS};
 
 use crate::{
     principal::is_active_voting_member,
-    proposals,
-    records::{
-        self, ACCEPTED_CONTRACTS, MEMBERS_INFO, RESTARTS, RESUME_WITNESSES, UNCONFIRMED_RECOVERY, WAITING_DECISIONS,
-        WaitRecord, WitnessRecord,
-    },
+    records::{self, ACCEPTED_CONTRACTS, MEMBERS_INFO, RESUME_WITNESSES, UNCONFIRMED_RECOVERY, WitnessRecord},
 };
-
-/// Returns the member removals that all other members have approved and that can still be cancelled, as pairs of
-/// proposal ID and waiting period record.
-///
-/// # Errors
-/// 500 if a record is invalid.
-pub(crate) fn pending_removals(tx: &mut Tx) -> Result<Vec<(String, Value)>> {
-    let mut running = Vec::new();
-    for (proposal, wait) in tx.entries(WAITING_DECISIONS) {
-        let wait = records::parse(WAITING_DECISIONS, &wait)?;
-        let is_over = ["endedBy", "over"].into_iter().any(|end| wait.get(end).is_some());
-        if !is_over && proposals::is_open(tx, &proposal)? {
-            running.push((records::lossy(&proposal), wait));
-        }
-    }
-    Ok(running)
-}
-
-/// Returns the members to be removed according to a waiting period record from [`pending_removals`].
-pub(crate) fn removed_members(wait: &Value) -> impl Iterator<Item = &str> {
-    WaitRecord::new(wait).members.iter().filter_map(Value::as_str)
-}
 
 /// Returns the members that were absent when the recovered service was opened and have not confirmed its state since.
 pub(crate) fn absent_since_recovery(tx: &mut Tx) -> Vec<String> {
@@ -90,10 +60,16 @@ pub(crate) fn obstacle(tx: &mut Tx, what: &str, belongs_to: impl Fn(&str) -> boo
 
 /// The part of [`obstacle`] that concerns a restart.
 pub(crate) fn restart_obstacle(tx: &mut Tx, what: &str, belongs_to: impl Fn(&str) -> bool) -> Result<Option<ApiError>> {
-    let absent = absent_since_restart(tx)?
-        .into_iter()
-        .find(|(member, _)| belongs_to(member));
-    Ok(absent.map(|(member, _)| not_confirmed(&member, what)))
+    let mut concerned = tx.entries(RESUME_WITNESSES);
+    concerned.retain(|(member, _)| belongs_to(&records::lossy(member)));
+    for (member, row) in concerned {
+        let member = records::lossy(&member);
+        let row = records::parse(RESUME_WITNESSES, &row)?;
+        if !WitnessRecord::new(&row).has_confirmed() && is_active_voting_member(tx, &member)? {
+            return Ok(Some(not_confirmed(&member, what)));
+        }
+    }
+    Ok(None)
 }
 
 /// Refuses an ID token for a contract that was accepted after a restart or recovery which a member has not confirmed. On
@@ -102,43 +78,26 @@ pub(crate) fn restart_obstacle(tx: &mut Tx, what: &str, belongs_to: impl Fn(&str
 /// # Errors
 /// Any error of [`obstacle`], or 500 if a record is invalid.
 pub(crate) fn check_contract_identity(tx: &mut Tx, contract: &str) -> Result {
-    let mut missed: Vec<_> = absent_since_restart(tx)?
-        .into_iter()
-        .map(|(member, restart)| (member, RESTARTS, restart))
-        .collect();
-    for member in absent_since_recovery(tx) {
-        let record = records::get(tx, UNCONFIRMED_RECOVERY, member.as_bytes())?.unwrap_or_default();
-        missed.push((
-            member,
-            RECOVERIES,
-            record.get("recovery").map(Value::to_string).unwrap_or_default(),
-        ));
-    }
-    missed.retain(|(_, table, event)| {
-        tx.written(ACCEPTED_CONTRACTS, contract.as_bytes()) > tx.written(table, event.as_bytes())
-    });
-    if missed.is_empty() || !continuity::has_level(tx) {
+    if !continuity::has_level(tx) {
         return Ok(());
     }
+    let accepted = tx.written(ACCEPTED_CONTRACTS, contract.as_bytes());
+    let mut missed = absence::first_missed(tx).map_err(ApiError::internal)?;
+    missed.retain(|_, first| accepted.is_some_and(|accepted| accepted.seqno > *first));
     let what = format!("Contract '{contract}' was accepted in its absence, so each ID token in that name");
-    obstacle(tx, &what, |member| missed.iter().any(|(absent, ..)| absent == member))?.map_or(Ok(()), Err)
+    obstacle(tx, &what, |member| missed.contains_key(member))?.map_or(Ok(()), Err)
 }
 
-/// Returns each voting member that has not confirmed the last restart, with the first restart that it has missed.
-fn absent_since_restart(tx: &mut Tx) -> Result<Vec<(String, String)>> {
-    let mut absent = Vec::new();
-    for (member, row) in tx.entries(RESUME_WITNESSES) {
-        let member = records::lossy(&member);
-        let row = records::parse(RESUME_WITNESSES, &row)?;
-        let row = WitnessRecord::new(&row);
-        if !row.has_confirmed() && is_active_voting_member(tx, &member)? {
-            absent.push((
-                member,
-                row.since.or(row.counter).map(Value::to_string).unwrap_or_default(),
-            ));
-        }
+/// Refuses, while any member is absent, an ID token whose subject is not the contract's own. The subject could belong to
+/// a contract that a restart or recovery has lost.
+///
+/// # Errors
+/// Any error of [`obstacle`].
+pub(crate) fn check_foreign_subject(tx: &mut Tx, subject: &str) -> Result {
+    if !continuity::has_level(tx) {
+        return Ok(());
     }
-    Ok(absent)
+    obstacle(tx, &format!("The subject '{subject}'"), |_| true)?.map_or(Ok(()), Err)
 }
 
 fn not_confirmed(member: &str, what: &str) -> ApiError {
@@ -152,6 +111,7 @@ fn not_confirmed(member: &str, what: &str) -> ApiError {
 #[cfg(test)]
 mod tests {
     use kv::{State, TxId, UNIT_KEY, WriteSet};
+    use protocol::tables::{RECOVERIES, RESTARTS};
 
     use super::*;
 

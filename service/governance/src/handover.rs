@@ -56,19 +56,11 @@ pub fn approve(tx: &mut Tx, signed: &SignedRequest, member_id: &str) -> Result<O
         return Err(refused(NOT_REHEARSED));
     }
     let number = service::record(tx)?.recovery_count + 1;
-    let own = approvals(tx)?
-        .into_iter()
-        .find(|(member, _)| *member == signed.member_id);
-    if own
-        .and_then(|(_, earlier)| earlier)
-        .is_some_and(|earlier| earlier.retires_anchors())
-        && !approval.retires_anchors()
-    {
-        return Err(refused(
-            "you have asked to retire the anchors, and this approval would not. Approve with `cgs review`",
-        ));
+    let output = key_approvals::store(tx, number, signed, &approval)?;
+    if !tx.is_read_only() {
+        terms::request_retirement(tx, &approval);
     }
-    key_approvals::store(tx, number, signed, &approval)
+    Ok(output)
 }
 
 /// Returns the reason why the service cannot hand over to `successor` now, apart from missing approvals.
@@ -143,17 +135,8 @@ pub fn upgrade_status(tx: &mut Tx, successor: &Origin, meets_join_policy: bool) 
     let given = tally(tx, successor)?.given;
     Ok(Some(UpgradeStatus {
         is_admitted: meets_join_policy || given.iter().any(|approval| approval.terms.is_some()),
-        retires_anchors: is_retiring(tx)?,
+        retires_anchors: terms::is_retirement_due(tx),
     }))
-}
-
-/// Returns whether a voter's latest approval reports a vulnerability. The report concerns the current key, so it is still
-/// shown after that approval has lapsed.
-fn is_retiring(tx: &mut Tx) -> Result<bool> {
-    Ok(approvals(tx)?
-        .iter()
-        .filter_map(|(_, approval)| approval.as_ref())
-        .any(Approval::retires_anchors))
 }
 
 /// Returns the successor that every voting member has approved, or to which the service has handed over.

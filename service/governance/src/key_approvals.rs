@@ -22,12 +22,6 @@ pub(crate) struct Approval {
     pub(crate) created_at: i64,
 }
 
-impl Approval {
-    pub(crate) fn retires_anchors(&self) -> bool {
-        self.terms.as_ref().is_some_and(|terms| terms.retire_anchors)
-    }
-}
-
 /// Returns whether approvals can have [`UpgradeTerms`]. Other services ignore the header, as released nodes do.
 pub(crate) fn takes_terms(tx: &mut Tx) -> Result<bool> {
     Ok(continuity::has_level(tx) && binding::is_bound(tx)?)

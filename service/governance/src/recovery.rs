@@ -21,7 +21,7 @@ use ledger::{
     tables,
 };
 use protocol::{
-    JsonFields, codes,
+    JsonFields, absence, codes, continuity,
     custody::{AttestedOrigin, origin_of},
     tables::HANDOVER,
 };
@@ -132,8 +132,9 @@ pub fn begin(tx: &mut Tx, input: &BeginInput) -> Result {
         "previousServiceIdentity": earlier.cert,
         "serviceIdentity": input.service_certificate,
     });
-    if let Some(record) = record.as_object_mut().filter(|_| is_handover) {
-        record.insert("handover".into(), true.into());
+    if let Some(record) = record.as_object_mut() {
+        protocol::add_some(record, "handover", is_handover.then_some(true));
+        protocol::add_some(record, absence::CARRIED_FIELD, absences(tx)?);
     }
     tx.put(RECOVERIES, recovery.to_string(), sorted_text(&record));
     put_single(tx, tables::SERVICE_PREVIOUS_SERVICE_IDENTITY, &earlier.cert);
@@ -160,6 +161,15 @@ pub fn begin(tx: &mut Tx, input: &BeginInput) -> Result {
         extend_join_policy(tx, table, key, value);
     }
     Ok(())
+}
+
+/// Returns the absences that the recovery's record must carry, because the recovery replaces the records that show them.
+fn absences(tx: &mut Tx) -> Result<Option<Value>> {
+    if !continuity::has_level(tx) {
+        return Ok(None);
+    }
+    let absent = absence::first_missed(tx).map_err(|why| GovernanceError::stored(UNCONFIRMED, why))?;
+    Ok((!absent.is_empty()).then(|| json!(absent)))
 }
 
 /// Checks that the recovered service has a new identity and that the members will be able to open it.

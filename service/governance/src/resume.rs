@@ -23,6 +23,7 @@ pub use protocol::tables::{RESTARTS as RESUMES, RESUME_WITNESSES};
 use protocol::{
     JsonFields, codes, continuity,
     nodes::{NodeRecord, NodeStatus},
+    tables::ACCEPTED_ROLLBACKS,
 };
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -94,7 +95,9 @@ pub struct Confirmation {
 /// [`GovernanceError::Stored`]
 pub fn begin(tx: &mut Tx, counter: u64) -> Result<usize> {
     let mut missed = rows(tx)?;
-    missed.retain(|(_, row)| row.request.is_none() && continuity::has_level(tx));
+    missed.retain(|(id, row)| {
+        continuity::has_level(tx) && (row.request.is_none() || tx.has(ACCEPTED_ROLLBACKS, id.as_bytes()))
+    });
     clear(tx);
     let members: Vec<_> = members::all(tx)?
         .into_iter()

@@ -83,7 +83,7 @@ impl CleanRoom {
         if let Some(kept) = self.kept_questions.get(&path) {
             return Ok(kept);
         }
-        let proof = self.credentials.proof().await?;
+        let proof = self.credentials.body_with_key().await?;
         let mut sent = proof.clone();
         let answer = self
             .send_with(Method::POST, &path, &mut sent, Retry::Idempotent)

@@ -3,6 +3,9 @@
 //! The anchor's signers together, and whoever has obtained one of its service keys, can make the clean room obey another
 //! program. That program can relay the evidence, but cannot change the declaration.
 
+use std::collections::BTreeMap;
+
+use attestation::{Claims, EvidenceKind};
 use crypto::{Certificate, anchor_pem};
 use handler::{ApiError, Result};
 use kv::{Tx, UNIT_KEY};
@@ -14,11 +17,16 @@ use protocol::{
     custody::{Origin, origin_of},
     tables::{ORIGINS, RENEWALS, RETIRED_ANCHORS},
 };
+use serde_json::json;
 
+use super::matching;
 use crate::{
     records::{self, MEMBERS_CERTS, ServiceRecord, invalid},
     terms,
 };
+
+/// The private table that maps to `true` each [`RoomSoftware`] that has declared an anchor.
+const ANCHORED_SOFTWARE: &str = "anchored_software";
 
 /// The members without whose signatures a clean room follows no new service key.
 #[derive(Debug, Clone)]
@@ -65,6 +73,55 @@ impl AnchorSigners {
             "the owner of secret '{id}' is not among its signers, which only a voting member can be"
         )))
     }
+}
+
+/// The measured software of a contract's clean room, which includes its anchor if it has one.
+///
+/// Status requests need not include the key that the evidence binds (S6), so a relay could strip the declaration from
+/// them. The service therefore requires the key wherever there may be an anchor (D152).
+pub(super) struct RoomSoftware<'a> {
+    pub(super) contract: &'a str,
+    pub(super) kind: &'a EvidenceKind,
+    pub(super) claims: &'a Claims,
+}
+
+impl RoomSoftware<'_> {
+    pub(super) fn record_anchor(&self, tx: &mut Tx) {
+        let key = self.key();
+        if !tx.has(ANCHORED_SOFTWARE, key.as_bytes()) {
+            tx.put(ANCHORED_SOFTWARE, key, "true");
+        }
+    }
+
+    /// Returns whether the software has declared an anchor before, or its policy is older than a retirement.
+    pub(super) fn may_have_anchor(&self, tx: &mut Tx, clock: u64) -> Result<bool> {
+        if tx.has(ANCHORED_SOFTWARE, self.key().as_bytes()) {
+            return Ok(true);
+        }
+        let Some(retired) = records::last_written(tx, RETIRED_ANCHORS) else {
+            return Ok(false);
+        };
+        Ok(matching::policy_approval(tx, self.contract, clock)? < Some(retired))
+    }
+
+    fn key(&self) -> String {
+        let identity: BTreeMap<_, _> = self
+            .claims
+            .iter()
+            .filter(|(name, _)| self.kind.identifies_software(name))
+            .collect();
+        let identity = json!([self.contract, self.kind.name, identity]).to_string();
+        hex::encode(crypto::sha256(identity.as_bytes()))
+    }
+}
+
+/// Returns the 403 `AnchorRefused` error for a status request that must include its key, but does not.
+pub(super) fn key_required() -> ApiError {
+    ApiError::forbidden(
+        codes::ANCHOR_REFUSED,
+        "The request must include encrypt.publicKey, because the clean room may have an anchor. Use a current cgs \
+         sidecar. If the clean room has no anchor, its parties can instead approve its policy again.",
+    )
 }
 
 /// Follows the service's keys back to the anchor's key.
@@ -136,7 +193,6 @@ mod tests {
     use crypto::{Curve, SigningKey, issue};
     use kv::State;
     use protocol::{custody::append, tables::FORMAT};
-    use serde_json::json;
 
     use super::*;
 

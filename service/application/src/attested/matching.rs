@@ -10,7 +10,7 @@ use attestation::{
     policy::{Policy, with_defaults},
 };
 use handler::{Result, StoredJson};
-use kv::Tx;
+use kv::{Tx, TxId};
 pub(crate) use protocol::tables::NEXT_POLICIES;
 use protocol::tables::POLICIES;
 use schemars::JsonSchema;
@@ -199,9 +199,7 @@ pub(crate) fn stored_next(tx: &mut Tx, contract: &str) -> Result<Option<NextPoli
 /// # Errors
 /// 500 if a table is invalid.
 pub(crate) fn policy_in_force(tx: &mut Tx, contract: &str, clock: u64) -> Result<Map<String, Value>> {
-    if let Some(next) = stored_next(tx, contract)?
-        && terms::time(tx, contract, clock)? >= next.from
-    {
+    if let Some(next) = next_in_force(tx, contract, clock)? {
         return Ok(next.claims);
     }
     let table = policy_table(contract);
@@ -209,6 +207,24 @@ pub(crate) fn policy_in_force(tx: &mut Tx, contract: &str, clock: u64) -> Result
     rows.iter()
         .map(|(name, values)| Ok((records::lossy(name), records::parse(&table, values)?)))
         .collect()
+}
+
+/// Returns the transaction that last changed the policy in force.
+///
+/// # Errors
+/// 500 if a record is invalid.
+pub(super) fn policy_approval(tx: &mut Tx, contract: &str, clock: u64) -> Result<Option<TxId>> {
+    Ok(match next_in_force(tx, contract, clock)? {
+        Some(_) => tx.written(NEXT_POLICIES, contract.as_bytes()),
+        None => records::last_written(tx, &policy_table(contract)),
+    })
+}
+
+fn next_in_force(tx: &mut Tx, contract: &str, clock: u64) -> Result<Option<NextPolicy>> {
+    let Some(next) = stored_next(tx, contract)? else {
+        return Ok(None);
+    };
+    Ok((terms::time(tx, contract, clock)? >= next.from).then_some(next))
 }
 
 /// Returns the part of a policy that applies to one kind of evidence, including implied claims (D54). The result is

@@ -13,7 +13,7 @@ use serde_json::Value;
 use super::{
     AttestedContext, HandlerError, VerifiedEvidence,
     admission::{self, MatchedPolicy},
-    anchors::AnchorSigners,
+    anchors::{self, AnchorSigners, RoomSoftware},
     caches::EvidenceKey,
     input::AttestedRequest,
     matching::{self, DelegateName, PolicyMismatch},
@@ -85,7 +85,7 @@ pub(crate) enum KeyBinding {
     /// `sign.publicKey`, used for events.
     Signing,
     /// The evidence does not have to bind a key. Used for consent checks, whose status may be reported to anyone who
-    /// holds the evidence (S6).
+    /// holds the evidence (S6). A clean room that may have an anchor must still send `encrypt.publicKey`.
     None,
 }
 
@@ -140,10 +140,22 @@ impl AttestedRequest {
                 return Err(signed.refuse(why, needs_release, delegate.is_some()).into());
             }
         };
+        let room = RoomSoftware {
+            contract,
+            kind,
+            claims: &proven.claims,
+        };
         let key = match binding {
             KeyBinding::Encryption => Some(self.public_key("encrypt")?),
             KeyBinding::Signing => Some(self.public_key("sign")?),
-            KeyBinding::None => None,
+            // A trusted host controls its clean room, whatever the anchor says.
+            KeyBinding::None if policy.operator.is_none() && room.may_have_anchor(tx, context.now())? => {
+                Some(self.public_key("encrypt").map_err(|_| anchors::key_required())?)
+            }
+            KeyBinding::None => self
+                .public_key("encrypt")
+                .ok()
+                .filter(|key| !anchor_pem::split(key).0.is_empty()),
         };
         match (&key, verified.nonce) {
             (Some(key), nonce) => {
@@ -158,8 +170,12 @@ impl AttestedRequest {
         self.check_single_key()?;
         let (anchor, key) = key.as_deref().map(anchor_pem::split).unzip();
         let anchor_signers = AnchorSigners::verify(tx, contract, anchor.unwrap_or_default())?;
+        if anchor_signers.is_some() {
+            room.record_anchor(tx);
+        }
         let is_by_maker = policy.software.as_ref().is_some_and(ProvenSoftware::is_signed);
         software::record_first_use(tx, contract, (kind, &claims), is_by_maker, context.now())?;
+        let key = key.filter(|_| binding != KeyBinding::None);
         let key = key.map(|key| BoundKey::Pem(key.to_owned()));
         let contract = contract.to_owned();
         let evidence = proven.identity;

@@ -5,7 +5,7 @@ use crypto::{RsaKey, Zeroizing};
 use handler::{ApiError, Caller, Input, Query, Result, to_js_text};
 use kv::Tx;
 use protocol::{
-    codes, continuity,
+    codes,
     owner_access::{RESERVED_PREFIX, is_reserved, trusted_host_subject},
 };
 use serde_json::{Map, Value, json};
@@ -324,12 +324,7 @@ pub(super) fn check_subject(tx: &mut Tx, contract: &str, subject: &str, clock: u
         return Ok(());
     }
     check_contract(tx, contract, subject)?;
-    // The subject could belong to a contract that a restart or recovery has lost.
-    if continuity::has_level(tx)
-        && let Some(why) = unconfirmed_members::obstacle(tx, &format!("The subject '{subject}'"), |_| true)?
-    {
-        return Err(why);
-    }
+    unconfirmed_members::check_foreign_subject(tx, subject)?;
     if has_policy(tx, contract, subject, clock)? {
         return Ok(());
     }

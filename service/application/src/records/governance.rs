@@ -78,8 +78,6 @@ json_record! {
     pub(crate) struct WitnessRecord<'a> {
         /// The number of the restart.
         counter: Option<&'a Value> = "counter",
-        /// The number of the first restart that the member has missed, if it is an earlier one.
-        since: Option<&'a Value> = "since",
         /// The member's signed confirmation.
         request: Option<&'a Value> = "request",
     }

@@ -1,16 +1,33 @@
 //! The effects of the terms on which the members have approved a successor (D150).
 
-use kv::Tx;
+use kv::{Tx, UNIT_KEY};
 use ledger::tables::{NODES_SNP_HOST_DATA, NODES_SNP_MEASUREMENTS};
 use protocol::{
     custody::{Origin, Program},
-    tables::{HANDOVER_NODES, RETIRED_ANCHORS},
+    tables::{HANDOVER_NODES, RETIRED_ANCHORS, RETIREMENT_DUE},
 };
 
 use crate::{Result, binding, key_approvals::Approval, stored};
 
+/// Records a request to retire the anchors. It reports a vulnerability in the running program, so it outlives the
+/// approval, the member and any recovery (D151).
+pub(super) fn request_retirement(tx: &mut Tx, approval: &Approval) {
+    if approval.terms.as_ref().is_some_and(|terms| terms.retire_anchors) && !is_retirement_due(tx) {
+        stored::put_single(tx, RETIREMENT_DUE, &true);
+    }
+}
+
+pub(super) fn is_retirement_due(tx: &mut Tx) -> bool {
+    tx.has(RETIREMENT_DUE, &UNIT_KEY)
+}
+
 /// Adds the terms' writes to the final transaction. One member can retire the anchors, but a node needs every approval.
 pub(super) fn apply(tx: &mut Tx, successor: &Origin, approvals: &[Approval]) -> Result {
+    if is_retirement_due(tx) {
+        let key = binding::current_key(tx)?;
+        tx.put(RETIRED_ANCHORS, key, "true");
+        tx.remove(RETIREMENT_DUE, UNIT_KEY.to_vec());
+    }
     let Some(first) = approvals.iter().find_map(|approval| approval.terms.as_ref()) else {
         return Ok(());
     };
@@ -24,10 +41,6 @@ pub(super) fn apply(tx: &mut Tx, successor: &Origin, approvals: &[Approval]) -> 
         {
             tx.put(HANDOVER_NODES, node.clone(), successor.service_key.clone());
         }
-    }
-    if approvals.iter().any(Approval::retires_anchors) {
-        let key = binding::current_key(tx)?;
-        tx.put(RETIRED_ANCHORS, key, "true");
     }
     let current = binding::origin(tx)?.and_then(|attested| attested.origin.binding);
     if let Some((old, new)) = current.as_ref().zip(successor.binding.as_ref()) {

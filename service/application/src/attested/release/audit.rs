@@ -4,7 +4,7 @@
 use attestation::{Claims, EvidenceKind, TrustedOperator, policy::explain};
 use handler::Result;
 use kv::Tx;
-use protocol::owner_access::{RENEWAL_KIND, RESERVED_PREFIX, owner_subject};
+use protocol::owner_access::{RENEWAL_KIND, RESERVED_PREFIX, owner_subject, trusted_host_subject};
 use serde::Deserialize as _;
 use serde_json::{Map, Value};
 
@@ -64,7 +64,7 @@ pub fn inconsistency(tx: &mut Tx, contract: &str, record: &Value) -> Result<Opti
         return Ok(Some(why.message));
     }
     if kind == "token"
-        && let Err(why) = unconfirmed_members::check_contract_identity(tx, contract)
+        && let Err(why) = check_token_identity(tx, contract, &release)
     {
         return Ok(Some(why.message));
     }
@@ -100,6 +100,20 @@ pub fn inconsistency(tx: &mut Tx, contract: &str, record: &Value) -> Result<Opti
         Ok(_) => {}
     }
     policy_difference(tx, contract, record, clock)
+}
+
+/// Repeats the checks that an ID token cannot speak for a contract which an absent member knows and the ledger has lost.
+fn check_token_identity(tx: &mut Tx, contract: &str, release: &RecordedRelease<'_>) -> Result {
+    unconfirmed_members::check_contract_identity(tx, contract)?;
+    let own = terms::lineage(tx, contract)?;
+    let is_foreign = |subject: &&str| {
+        !own.iter()
+            .any(|id| id == subject || trusted_host_subject(id) == *subject)
+    };
+    let foreign = release.subject.filter(is_foreign);
+    foreign.map_or(Ok(()), |subject| {
+        unconfirmed_members::check_foreign_subject(tx, subject)
+    })
 }
 
 /// Checks that a token for a data owner's services has that owner's subject, and that no other token has such a subject.

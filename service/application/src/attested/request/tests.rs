@@ -250,6 +250,50 @@ fn d28_evidence_must_bind_request_nonce() {
 }
 
 #[test]
+fn d152_status_request_needs_its_key_if_the_clean_room_may_have_an_anchor() {
+    let with_key = container().request();
+    let mut stripped = with_key.clone();
+    stripped.as_object_mut().unwrap().remove("encrypt");
+    let mut other_key = with_key.clone();
+    other_key["encrypt"]["publicKey"] = STANDARD.encode("another key").into();
+    let outcomes = |tx: &mut Tx| {
+        [&with_key, &stripped, &other_key]
+            .map(|body| verify_with(tx, body, None, KeyBinding::None).map_err(|why| why.code.to_string()))
+    };
+    let all_admitted = [Ok(()), Ok(()), Ok(())];
+    let key_required = [Ok(()), Err("AnchorRefused".into()), Err("ReportDataMismatch".into())];
+
+    let policy = with_policy().writes().clone();
+    let mut retirement = kv::WriteSet::default();
+    retirement.put(protocol::tables::RETIRED_ANCHORS, "key", "true");
+    for (history, expected) in [
+        (&[&policy][..], &all_admitted),
+        (&[&policy, &retirement], &key_required),
+        (&[&policy, &retirement, &policy], &all_admitted),
+    ] {
+        let mut state = with_policy().base().clone();
+        for writes in history {
+            state.apply(kv::TxId::new(2, state.tx_id().seqno + 1), writes);
+        }
+        assert_eq!(&outcomes(&mut Tx::new(state)), expected, "{}", history.len());
+    }
+
+    let claims = bound_to([0; 32]).claims;
+    let mut other_claims = claims.clone();
+    other_claims.insert("x-ms-sevsnpvm-hostdata".into(), "ab".repeat(32).into());
+    for (contract, claims, expected) in [
+        ("c", &claims, &key_required),
+        ("other", &claims, &all_admitted),
+        ("c", &other_claims, &all_admitted),
+    ] {
+        let mut tx = with_policy();
+        let kind = Platform::SnpCaci.kind();
+        RoomSoftware { contract, kind, claims }.record_anchor(&mut tx);
+        assert_eq!(&outcomes(&mut tx), expected, "{contract}");
+    }
+}
+
+#[test]
 fn d28_policy_can_require_nonce() {
     let mut tx = with_policy();
     tx.put("public:ccf.gov.policies.cleanroom-c", "container-nonce-bound", "[true]");

@@ -2,12 +2,15 @@
 
 use std::path::PathBuf;
 
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+use protocol::anchor::Anchor;
 use serde_json::json;
+use simulated_guest::{ChipKey, Claims};
 use suites::{Consortium, Node, Result};
 
 use super::handover::{CLEAN_ROOM, deposit_for_parties, deposit_key};
-use super::strict_service::{OLD, StrictService, UNTRUSTED};
-use super::upgrade::upgrade;
+use super::strict_service::{NEW, OLD, StrictService, UNTRUSTED};
+use super::upgrade::{approve, start_waiting, upgrade};
 use crate::platforms::host::{Host, isolated};
 use crate::rekey::other_program::{OtherProgram, approve_successor};
 use crate::sidecar::place::Sidecar;
@@ -48,6 +51,37 @@ pub fn assert_refused(room: &Sidecar, key: &str, (status, code): (u16, &str), re
         refusal["error"]["code"] == code && refusal.to_string().contains(reason),
         "{refusal}"
     );
+}
+
+/// Sends the status requests that the holder of an old service key could obtain from an anchored clean room. Returns each
+/// one's HTTP status with and without the key that declares the anchor.
+async fn relay(strict: &StrictService<'_>, anchor: &std::path::Path) -> Result<Vec<(u16, u16)>> {
+    let file = std::fs::read(anchor)?;
+    let anchor = Anchor::read(&crypto::Certificate::from_pem(std::str::from_utf8(&file)?)?, &file)?;
+    let key = anchor.ok_or("no anchor")?.declaration() + "a key";
+    let api = strict.service.node.api(None)?;
+    let chip = strict.host.chip.chip(strict.host.chip.firmware()?, ChipKey::Vcek)?;
+    let claims = Claims {
+        measurement: [0x22; 48],
+        host_data: [0; 32],
+        ..Claims::default()
+    };
+    let send = async |route: &str, sent_key: Option<&str>| {
+        let nonce = api.get("/app/nonce").await?.json()?["nonce"].take();
+        let bound = <[u8; 32]>::try_from(&*STANDARD.decode(nonce.as_str().ok_or("no nonce")?)?)?;
+        let report = chip.report(&claims, &attestation::report_data_of(key.as_bytes(), Some(&bound)))?;
+        let body = json!({
+            "attestation": {"evidence": STANDARD.encode(report), "endorsements": STANDARD.encode(chip.chain())},
+            "nonce": nonce,
+            "encrypt": sent_key.map(|key| json!({"publicKey": STANDARD.encode(key)})),
+        });
+        Result::Ok(api.post(&format!("/app/contracts/c/{route}"), &body).await?.status)
+    };
+    let mut statuses = Vec::new();
+    for route in ["runtimeoptions/execution/status", "questions", "members"] {
+        statuses.push((send(route, Some(&key)).await?, send(route, None).await?));
+    }
+    Ok(statuses)
 }
 
 const NOT_PROVEN: (u16, &str) = (502, "ServiceNotProven");
@@ -130,7 +164,34 @@ fn d149_upgrade_that_fixes_a_vulnerability_retires_earlier_anchors() -> Result<(
         }
         let renewed = save_anchor(&mut strict)?;
         assert_released(&start_room(&host, &strict.service.node, &renewed)?, &key);
-        strict.assert_keys(&[OLD, super::strict_service::NEW], &["bound", "bound"])
+        strict.assert_keys(&[OLD, NEW], &["bound", "bound"])
+    })
+}
+
+#[test]
+#[ignore = "needs user namespaces, /dev/fuse"]
+fn d151_retirement_outlives_a_recovery_and_refuses_relayed_evidence() -> Result<()> {
+    isolated(async |host| {
+        let mut strict = StrictService::found(&host).await?;
+        strict.add_member().await?;
+        deposit_key(&strict).await?;
+        let anchor = save_anchor(&mut strict)?;
+        let room = start_room(&host, &strict.service.node, &anchor)?;
+        assert_eq!(room.post("/consentcheck/execution")?.json(200)?["status"], "enabled");
+        assert_eq!(relay(&strict, &anchor).await?, [(200, 403); 3]);
+
+        let abandoned = start_waiting(&mut strict, NEW)?;
+        approve(&strict, 1, &["--retire-anchors"])?;
+        drop(abandoned);
+        strict.everyone(&["member", "list"])?;
+        strict.service.node = strict.recovering_node(strict.launcher(OLD))?;
+        strict.service.node.start().await?;
+        strict.everyone(&["member", "recover"])?;
+        assert_eq!(relay(&strict, &anchor).await?, [(200, 403); 3]);
+
+        let _previous = upgrade(&mut strict, &[])?;
+        assert_eq!(relay(&strict, &anchor).await?, [(403, 403); 3]);
+        strict.assert_keys(&[OLD, NEW], &["bound"; 3])
     })
 }
 

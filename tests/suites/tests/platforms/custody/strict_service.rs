@@ -19,7 +19,7 @@ pub const NEW: usize = 1;
 pub const UNTRUSTED: usize = 2;
 
 pub struct StrictService<'a> {
-    host: &'a Host,
+    pub host: &'a Host,
     pub service: Founded,
     pub images: Vec<Image>,
     pub founder_key: RecoveryKey,
