@@ -23,7 +23,9 @@ export function firstMissedEvents(view) {
   }
   const latest = Math.max(...view.entries(RECOVERIES).map(([number]) => Number(number)));
   for (const [member, seqno] of Object.entries(jsonOf(view.get(RECOVERIES, String(latest)))?.absentSince ?? {})) {
-    if (isUnconfirmed(view, binaryOf(member))) {
+    // A rollback that was accepted after the recovery belongs to a later absence.
+    const isHeld = view.written(ACCEPTED_ROLLBACKS, binaryOf(member)) < view.written(RECOVERIES, String(latest));
+    if (isHeld || view.get(UNCONFIRMED_RECOVERY, binaryOf(member)) !== undefined) {
       note(binaryOf(member), seqno);
     }
   }

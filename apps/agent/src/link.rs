@@ -275,8 +275,7 @@ impl ServiceSource for AgentProfile {
 
     async fn open(&self, earlier: Option<Arc<Service>>) -> client::Result<Service> {
         let changes = self.poll_profile(Duration::ZERO);
-        // Only a user's profile has commands that can accept a rollback.
-        let earlier = earlier.filter(|_| self.owner == Owner::User && changes.rollback <= changes.applied);
+        let earlier = earlier.filter(|_| changes.rollback <= changes.applied);
         let opened = self.open_pinned(earlier).await;
         match &opened {
             Ok(_) => self.changes.lock().applied = changes.latest,
@@ -344,7 +343,9 @@ impl AgentProfile {
             }
             service => service?,
         };
-        if let Some(earlier) = earlier {
+        // Only a user's profile has commands that can accept the rollback in a recovery.
+        let key = |service: &Service| service.connection().service().spki_der().to_vec();
+        if let Some(earlier) = earlier.filter(|earlier| self.owner == Owner::User || key(earlier) == key(&service)) {
             service = service.continuing(&earlier);
             service.check_seen().await?;
         }

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use kv::Tx;
+use kv::{Tx, TxId};
 use serde::{Deserialize, de::IgnoredAny};
 
 use crate::tables::{ACCEPTED_ROLLBACKS, RECOVERIES, RESTARTS, RESUME_WITNESSES, UNCONFIRMED_RECOVERY};
@@ -49,11 +49,17 @@ pub fn first_missed(tx: &mut Tx) -> serde_json::Result<BTreeMap<String, u64>> {
         let row: MissedRecovery = serde_json::from_slice(row)?;
         missed.push((member.clone(), seqno(tx, RECOVERIES, row.recovery)));
     }
-    for (member, _) in unconfirmed.into_iter().chain(tx.entries(ACCEPTED_ROLLBACKS)) {
-        let carried = latest_recovery(tx)?
-            .absent_since
-            .remove(&*String::from_utf8_lossy(&member));
-        missed.extend(carried.map(|seqno| (member, seqno)));
+    let mut carried = unconfirmed;
+    let mut rollbacks = tx.entries(ACCEPTED_ROLLBACKS);
+    if !carried.is_empty() || !rollbacks.is_empty() {
+        let (recovered, mut record) = latest_recovery(tx)?;
+        // A member that accepted a rollback after the recovery has ended the absence that the recovery carried.
+        rollbacks.retain(|(member, _)| tx.written(ACCEPTED_ROLLBACKS, member) < recovered);
+        carried.extend(rollbacks);
+        for (member, _) in carried {
+            let since = record.absent_since.remove(&*String::from_utf8_lossy(&member));
+            missed.extend(since.map(|seqno| (member, seqno)));
+        }
     }
     let mut first = BTreeMap::<String, u64>::new();
     for (member, seqno) in missed {
@@ -69,19 +75,18 @@ fn seqno(tx: &mut Tx, table: &str, number: Option<u64>) -> u64 {
     written.map_or(0, |written| written.seqno)
 }
 
-fn latest_recovery(tx: &mut Tx) -> serde_json::Result<RecoveryRecord> {
+fn latest_recovery(tx: &mut Tx) -> serde_json::Result<(Option<TxId>, RecoveryRecord)> {
     // The keys are decimal numbers, so a longer key is a later one.
     let records = tx.entries(RECOVERIES).into_iter();
-    let latest = records.max_by_key(|(number, _)| (number.len(), number.clone()));
-    latest.map_or_else(
-        || Ok(RecoveryRecord::default()),
-        |(_, record)| serde_json::from_slice(&record),
-    )
+    match records.max_by_key(|(number, _)| (number.len(), number.clone())) {
+        Some((number, record)) => Ok((tx.written(RECOVERIES, &number), serde_json::from_slice(&record)?)),
+        None => Ok(Default::default()),
+    }
 }
 
 #[cfg(test)]
 mod tests {
-    use kv::{State, TxId, WriteSet};
+    use kv::{State, WriteSet};
 
     use super::*;
 
@@ -91,7 +96,8 @@ mod tests {
         for (seqno, table, number, record) in [
             (10, RESTARTS, "1", "{}"),
             (20, RECOVERIES, "9", "{}"),
-            (30, RECOVERIES, "10", r#"{"absentSince":{"early":10}}"#),
+            (25, ACCEPTED_ROLLBACKS, "held", "{}"),
+            (30, RECOVERIES, "10", r#"{"absentSince":{"early":10,"held":10}}"#),
             (40, RESTARTS, "2", "{}"),
             (50, RESTARTS, "3", "{}"),
         ] {
@@ -106,14 +112,18 @@ mod tests {
         for (member, rows, expected) in [
             ("early", &[][..], None),
             ("early", &[recovery], Some(10)),
-            ("early", &[rollback], Some(10)),
+            ("early", &[rollback], None),
+            ("held", &[], Some(10)),
             ("early", &[restart], Some(50)),
             ("other", &[recovery, restart], Some(30)),
             ("other", &[confirmed], None),
             ("other", &[confirmed, rollback], Some(40)),
         ] {
-            let mut tx = Tx::new(state.clone());
-            rows.iter().for_each(|(table, row)| tx.put(table, member, *row));
+            let mut writes = WriteSet::default();
+            rows.iter().for_each(|(table, row)| writes.put(table, member, *row));
+            let mut state = state.clone();
+            state.apply(TxId::new(2, 60), &writes);
+            let mut tx = Tx::new(state);
             assert_eq!(
                 first_missed(&mut tx).unwrap().remove(member),
                 expected,

@@ -86,32 +86,38 @@ pub(super) struct RoomSoftware<'a> {
 }
 
 impl RoomSoftware<'_> {
-    pub(super) fn record_anchor(&self, tx: &mut Tx) {
-        let key = self.key();
+    pub(super) fn record_anchor(&self, tx: &mut Tx) -> Result {
+        let key = self.key(tx)?;
         if !tx.has(ANCHORED_SOFTWARE, key.as_bytes()) {
             tx.put(ANCHORED_SOFTWARE, key, "true");
         }
+        Ok(())
     }
 
     /// Returns whether the software has declared an anchor before, or its policy is older than a retirement.
     pub(super) fn may_have_anchor(&self, tx: &mut Tx, clock: u64) -> Result<bool> {
-        if tx.has(ANCHORED_SOFTWARE, self.key().as_bytes()) {
-            return Ok(true);
+        let mut retired = records::last_written(tx, RETIRED_ANCHORS);
+        if !tx.is_empty(ANCHORED_SOFTWARE) {
+            let key = self.key(tx)?;
+            if tx.has(ANCHORED_SOFTWARE, key.as_bytes()) {
+                return Ok(true);
+            }
+            let usable = usable_keys(tx)?;
+            let first = usable.keys.last().filter(|_| usable.retirement.is_some());
+            retired = retired.max(first.and_then(|key| tx.written(ORIGINS, key.as_bytes())));
         }
-        let Some(retired) = records::last_written(tx, RETIRED_ANCHORS) else {
-            return Ok(false);
-        };
-        Ok(matching::policy_approval(tx, self.contract, clock)? < Some(retired))
+        Ok(retired.is_some() && matching::policy_approval(tx, self.contract, clock)? < retired)
     }
 
-    fn key(&self) -> String {
+    fn key(&self, tx: &mut Tx) -> Result<String> {
         let identity: BTreeMap<_, _> = self
             .claims
             .iter()
             .filter(|(name, _)| self.kind.identifies_software(name))
             .collect();
-        let identity = json!([self.contract, self.kind.name, identity]).to_string();
-        hex::encode(crypto::sha256(identity.as_bytes()))
+        let original = terms::lineage(tx, self.contract)?.pop();
+        let identity = json!([original, self.kind.name, identity]).to_string();
+        Ok(hex::encode(crypto::sha256(identity.as_bytes())))
     }
 }
 
@@ -120,42 +126,59 @@ pub(super) fn key_required() -> ApiError {
     ApiError::forbidden(
         codes::ANCHOR_REFUSED,
         "The request must include encrypt.publicKey, because the clean room may have an anchor. Use a current cgs \
-         sidecar. If the clean room has no anchor, its parties can instead approve its policy again.",
+         sidecar. If no anchored clean room has run the same software, the parties can instead approve the policy again.",
     )
 }
 
-/// Follows the service's keys back to the anchor's key.
-fn check_not_retired(tx: &mut Tx, anchored: &str) -> Result {
+/// The service keys at which an anchor can be.
+struct UsableKeys {
+    /// The IDs of the bound keys since the last retirement, newest first.
+    keys: Vec<String>,
+    /// Why the earlier keys' anchors are retired, if they are.
+    retirement: Option<String>,
+}
+
+fn usable_keys(tx: &mut Tx) -> Result<UsableKeys> {
     let service = records::get(tx, SERVICE_INFO, &UNIT_KEY)?.unwrap_or_default();
     let current = Certificate::from_pem(ServiceRecord::new(&service).certificate.unwrap_or_default());
-    let mut key = current
-        .and_then(|current| current.public_key())
-        .map_err(ApiError::internal)?
-        .id();
+    let current = current.and_then(|current| current.public_key());
+    let mut key = current.map_err(ApiError::internal)?.id();
+    let mut usable = UsableKeys {
+        keys: Vec::new(),
+        retirement: None,
+    };
     let mut later: Option<Origin> = None;
     for _ in 0..tx.len(ORIGINS) {
-        let Some(origin) = origin_of(tx, &key)
-            .map_err(ApiError::internal)?
-            .map(|attested| attested.origin)
-        else {
+        let origin = origin_of(tx, &key).map_err(ApiError::internal)?;
+        let Some(origin) = origin.map(|attested| attested.origin) else {
             break;
         };
         let Some(binding) = &origin.binding else { break };
-        if tx.has(RETIRED_ANCHORS, key.as_bytes()) {
-            return Err(refused(
-                "the members retired it in an upgrade that fixed a vulnerability",
-            ));
+        usable.retirement = if tx.has(RETIRED_ANCHORS, key.as_bytes()) {
+            Some("the members retired it in an upgrade that fixed a vulnerability".into())
+        } else {
+            let why = later.and_then(|later| retirement(binding, &later));
+            why.map(|why| format!("it was retired when the service key changed: {why}"))
+        };
+        if usable.retirement.is_some() {
+            break;
         }
-        if let Some(why) = later.and_then(|later| retirement(binding, &later)) {
-            return Err(refused(&format!("it was retired when the service key changed: {why}")));
-        }
-        if key == anchored && continuity::has_level(tx) {
-            return Ok(());
-        }
+        usable.keys.push(key);
         key = origin.previous_key.clone().unwrap_or_default();
         later = Some(origin);
     }
-    Err(refused("its key is not one of this service's bound keys"))
+    Ok(usable)
+}
+
+fn check_not_retired(tx: &mut Tx, anchored: &str) -> Result {
+    let usable = usable_keys(tx)?;
+    if usable.keys.iter().any(|key| key == anchored) && continuity::has_level(tx) {
+        return Ok(());
+    }
+    let why = usable.retirement.as_deref();
+    Err(refused(
+        why.unwrap_or("its key is not one of this service's bound keys"),
+    ))
 }
 
 /// Returns whether the certificate with this fingerprint is the member's, or was until the member renewed it. A renewal

@@ -171,7 +171,7 @@ impl AttestedRequest {
         let (anchor, key) = key.as_deref().map(anchor_pem::split).unzip();
         let anchor_signers = AnchorSigners::verify(tx, contract, anchor.unwrap_or_default())?;
         if anchor_signers.is_some() {
-            room.record_anchor(tx);
+            room.record_anchor(tx)?;
         }
         let is_by_maker = policy.software.as_ref().is_some_and(ProvenSoftware::is_signed);
         software::record_first_use(tx, contract, (kind, &claims), is_by_maker, context.now())?;

@@ -69,8 +69,7 @@ pub(super) struct WaitingUpgrade {
     pub(super) digest: String,
     upgrade: Upgrade,
     given: TrustedPrograms,
-    /// The reason why the approval retires the anchors, if it does.
-    retirement: Option<&'static str>,
+    retires_anchors: bool,
 }
 
 impl WaitingUpgrade {
@@ -84,19 +83,16 @@ impl WaitingUpgrade {
         if args.retire_anchors && !upgrade.takes_terms() {
             bail!("this service cannot have anchors yet. Omit --retire-anchors");
         }
-        let current = Witnesses::of(session).await?.binding;
-        let automatic = current.and_then(|current| retirement(&current, &upgrade.successor.offer.key.origin));
-        let is_requested = args.retire_anchors || upgrade.retires_anchors();
-        let retirement = automatic.or(is_requested.then_some("the upgrade fixes a vulnerability"));
+        let retires_anchors = args.retire_anchors || upgrade.retires_anchors();
         let offers = std::iter::once(&upgrade.successor.offer).chain(&upgrade.joining);
         let nodes: Vec<_> = offers.map(|offer| json!([offer.key.origin, offer.url])).collect();
         let plural = if nodes.len() == 1 { "" } else { "s" };
         Ok(Self {
             headline: format!("Upgrade the service to {} new node{plural}", nodes.len()),
-            digest: digest(&json!([nodes, retirement.is_some()])),
+            digest: digest(&json!([nodes, retires_anchors])),
             given: args.programs.load()?.trusted,
             upgrade,
-            retirement,
+            retires_anchors,
         })
     }
 
@@ -122,7 +118,7 @@ impl WaitingUpgrade {
         );
         if self.upgrade.takes_terms() {
             lines.push("the new program will replace the old one in the join policy".into());
-            lines.push(self.effect_on_anchors());
+            lines.push(self.effect_on_anchors(session).await?);
         }
         if let Some(why) = &successor.obstacle {
             let why = MemberDirectory::new(session.members().await?).replace_ids_in_refusal(why);
@@ -146,15 +142,22 @@ impl WaitingUpgrade {
         Ok(can_approve)
     }
 
-    fn effect_on_anchors(&self) -> String {
-        match self.retirement {
-            Some(why) => format!(
-                "all anchors will be retired, because {why}. Clean rooms in TEEs will need new anchors and policies"
-            ),
-            None => "clean rooms with an anchor will continue, and still trust the old key. If the upgrade fixes a \
+    async fn effect_on_anchors(&self, session: &Session) -> Result<String> {
+        let current = Witnesses::of(session).await?.binding;
+        let why = current.and_then(|current| retirement(&current, &self.upgrade.successor.offer.key.origin));
+        Ok(
+            match why.or(self.retires_anchors.then_some("the upgrade fixes a vulnerability")) {
+                Some(why) => format!(
+                    "all anchors will be retired, because {why}. Their clean rooms will need new anchors and policies, \
+                     and so may clean rooms with Azure's sidecar or that of cgs 0.2"
+                ),
+                None => {
+                    "clean rooms with an anchor will continue, and still trust the old key. If the upgrade fixes a \
                      vulnerability, add --retire-anchors"
-                .into(),
-        }
+                        .into()
+                }
+            },
+        )
     }
 
     /// Signs the approval. The last member also waits until the successor has opened.
@@ -167,7 +170,7 @@ impl WaitingUpgrade {
         }
         let people = MemberDirectory::new(session.members().await?);
         session
-            .approve_upgrade(&self.upgrade, &self.given, self.retirement.is_some())
+            .approve_upgrade(&self.upgrade, &self.given, self.retires_anchors)
             .await?;
         let successor = &self.upgrade.successor;
         let others = successor

@@ -288,7 +288,12 @@ fn d152_status_request_needs_its_key_if_the_clean_room_may_have_an_anchor() {
     ] {
         let mut tx = with_policy();
         let kind = Platform::SnpCaci.kind();
-        RoomSoftware { contract, kind, claims }.record_anchor(&mut tx);
+        RoomSoftware { contract, kind, claims }.record_anchor(&mut tx).unwrap();
+        let key = crypto::SigningKey::generate(crypto::Curve::P384).unwrap();
+        let validity = crypto::issue::Validity { from: 0, days: 1 };
+        let certificate = crypto::issue::self_signed(&key, "service", &[], validity).unwrap();
+        let service = json!({"cert": certificate.to_pem()}).to_string();
+        tx.put(ledger::tables::SERVICE_INFO, kv::UNIT_KEY.to_vec(), service);
         assert_eq!(&outcomes(&mut tx), expected, "{contract}");
     }
 }

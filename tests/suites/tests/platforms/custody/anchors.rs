@@ -2,10 +2,11 @@
 
 use std::path::PathBuf;
 
+use attestation::snp::ChipKey;
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use protocol::anchor::Anchor;
 use serde_json::json;
-use simulated_guest::{ChipKey, Claims};
+use simulated_guest::Claims;
 use suites::{Consortium, Node, Result};
 
 use super::handover::{CLEAN_ROOM, deposit_for_parties, deposit_key};
@@ -75,7 +76,7 @@ async fn relay(strict: &StrictService<'_>, anchor: &std::path::Path) -> Result<V
             "nonce": nonce,
             "encrypt": sent_key.map(|key| json!({"publicKey": STANDARD.encode(key)})),
         });
-        Result::Ok(api.post(&format!("/app/contracts/c/{route}"), &body).await?.status)
+        Result::Ok(api.post_json(&format!("/app/contracts/c/{route}"), &body).await?.status)
     };
     let mut statuses = Vec::new();
     for route in ["runtimeoptions/execution/status", "questions", "members"] {
