@@ -4,6 +4,7 @@ import { checkBoundNodes } from "./binding.mjs";
 import { Charges } from "./charges.mjs";
 import { isDecidedAgain } from "./repeated-decisions.mjs";
 import { checkConsent, checkVotelessWithdrawals } from "./consent.mjs";
+import { checkCountersigning } from "./countersigning.mjs";
 import { CustodyHistory } from "./custody-history.mjs";
 import { checkCustody, checkFirstCustody } from "./custody-writes.mjs";
 import { recompute } from "./decisions.mjs";
@@ -97,6 +98,7 @@ export class Audit {
     this.#runCheck((...given) => this.#jobs.check(...given), entry);
     this.#runCheck(checkLeases, entry);
     this.#runCheck(checkGroups, entry);
+    this.#runCheck(checkCountersigning, entry);
     this.#runCheck((...given) => this.#custody.check(...given), entry);
     this.#runCheck((...given) => this.#keys.check(...given), entry);
     this.#runCheck(checkBoundNodes, entry);

@@ -1,0 +1,361 @@
+// Countersigning, with which an owner sees every disclosure under a contract and its replacements, from format level 7.
+//
+//   cgs.countersigners      by the lineage's first contract: {member: {publicKey, request}}
+//   cgs.checkpoints         by the same contract: {member: {count, digest, signature}}
+//   cgs.disclosure_counts   by the same contract: the length of the chain
+//   cgs.disclosures-ID      by count: {count, digest, heldSince?, result?, withdrawnBy?}
+//
+// Most links hash a random event, so the digests are not recomputed. A link needs no other record, because a request that has
+// waited too long gets a second link. A withheld response is delivered by a transaction without public writes.
+
+import { createPublicKey, verify } from "node:crypto";
+import { isDeepStrictEqual } from "node:util";
+
+import { lineageOf } from "./charges.mjs";
+import { rowsOf, statusesAt } from "./consent.mjs";
+import { hasContinuityLevel } from "./continuity.mjs";
+import { isSignedPayload } from "./signed-payloads.mjs";
+import { binaryOf, jsonOf, textOf, viewAfter } from "./state.mjs";
+import {
+  ACCEPTED_USER_DOCUMENTS, CHARGES, CHECKPOINTS, COUNTERSIGNERS, DELETED_SECRETS, DISCLOSURES, DISCLOSURE_COUNTS, DOCUMENT_STATUS,
+  EXECUTION_STATUS, RELEASES, RESULT_STEPS,
+} from "./tables.mjs";
+
+/**
+ * @typedef {import("./state.mjs").Transaction} Transaction
+ * @typedef {import("./state.mjs").View} View
+ * @typedef {{ publicKey: string, request: string }} Countersigner
+ * @typedef {{ count: number, digest: string, signature: string }} Checkpoint
+ * @typedef {{ count: number, digest: string, result?: string[], withdrawnBy?: string }} Link
+ * @typedef {{ contract: string, member: string }} Withdrawal
+ * @typedef {{ entry: Transaction, state: View, before: Chain, after: Chain }} Change
+ */
+
+// The service answers these requests immediately. They report whether consent is in force, or whether a dstack VM can boot.
+const REPORT_KINDS = ["consent", "document-consent", "boot"];
+const READING_STEPS = ["reviewed", "approved", "opened"];
+const CURVE_HASHES = new Map([["prime256v1", "sha256"], ["secp384r1", "sha384"], ["secp521r1", "sha512"]]);
+
+/**
+ * @param {Transaction} entry
+ * @param {import("./state.mjs").State} state
+ * @param {import("./report.mjs").Report} report
+ */
+export function checkCountersigning(entry, state, report) {
+  /** @type {(contract: string, expected: string, fault: string | undefined) => void} */
+  const differ = (contract, expected, fault) => {
+    if (fault !== undefined) {
+      report.difference(entry, undefined, `countersigning of contract ${contract}`, expected, fault);
+    }
+  };
+  for (const contract of changedLineages(entry)) {
+    const change = changeOf(contract, entry, state);
+    differ(contract, "a countersigner that its member has added", faultOfCountersigners(change));
+    differ(contract, "links that continue the chain", faultOfLinks(change));
+    differ(contract, "a countersigner's next checkpoint", faultOfCheckpoints(change));
+  }
+  if (state.entries(COUNTERSIGNERS).length === 0) {
+    return;
+  }
+  for (const table of [RELEASES, CHARGES, RESULT_STEPS]) {
+    for (const [contract, record] of recordsIn(entry, table)) {
+      const change = changeOf(firstContractOf(contract, state), entry, state);
+      if (change.before.countersigners.size > 0) {
+        const fault = table === RESULT_STEPS ? faultOfResultStep(change, contract, record) : faultOfRelease(change, table, record);
+        differ(contract, "a disclosure that its countersigners have seen", fault);
+      }
+    }
+  }
+  for (const { contract, member } of withdrawalsIn(entry, state)) {
+    const change = changeOf(firstContractOf(contract, state), entry, state);
+    const isHidden = change.before.countersigners.has(member) && !appendedLinks(change).some((link) => link?.withdrawnBy === member);
+    differ(contract, "a link for a countersigner's withdrawal", isHidden ? `a withdrawal by member ${member} without its link` : undefined);
+  }
+}
+
+// A lineage's records in one state.
+class Chain {
+  #view;
+
+  /**
+   * @param {string} contract The lineage's first contract.
+   * @param {View} view
+   */
+  constructor(contract, view) {
+    this.#view = view;
+    this.contract = contract;
+    this.key = binaryOf(contract);
+    this.table = DISCLOSURES + this.key;
+    /** @type {Map<string, Countersigner>} */
+    this.countersigners = new Map(Object.entries(jsonOf(view.get(COUNTERSIGNERS, this.key)) ?? {}));
+    /** @type {Map<string, Checkpoint>} */
+    this.checkpoints = new Map(Object.entries(jsonOf(view.get(CHECKPOINTS, this.key)) ?? {}));
+    /** @type {number} */
+    this.length = jsonOf(view.get(DISCLOSURE_COUNTS, this.key)) ?? 0;
+  }
+
+  /**
+   * @param {number} count
+   * @returns {Link | undefined}
+   */
+  link(count) {
+    return jsonOf(this.#view.get(this.table, String(count)));
+  }
+
+  /**
+   * @param {string} member
+   * @returns {number}
+   */
+  signedBy(member) {
+    return this.checkpoints.get(member)?.count ?? 0;
+  }
+
+  /** @returns {number} The count of the oldest checkpoint, which is 0 while a countersigner has signed nothing. */
+  signedByAll() {
+    const counts = [...this.countersigners.keys()].map((member) => this.signedBy(member));
+    return counts.length === 0 ? 0 : Math.min(...counts);
+  }
+}
+
+/**
+ * @param {Transaction} entry
+ * @returns {Set<string>} The contracts whose countersigning records the transaction writes.
+ */
+function changedLineages({ tables }) {
+  const keys = [COUNTERSIGNERS, CHECKPOINTS, DISCLOSURE_COUNTS].flatMap((table) => [...(tables.get(table)?.keys() ?? [])]);
+  const chains = [...tables.keys()].filter((table) => table.startsWith(DISCLOSURES));
+  return new Set([...keys, ...chains.map((table) => table.slice(DISCLOSURES.length))].map(textOf));
+}
+
+/**
+ * @param {string} contract
+ * @param {Transaction} entry
+ * @param {View} state
+ * @returns {Change}
+ */
+function changeOf(contract, entry, state) {
+  return { entry, state, before: new Chain(contract, state), after: new Chain(contract, viewAfter(state, entry)) };
+}
+
+/**
+ * @param {string} contract
+ * @param {View} state
+ * @returns {string}
+ */
+function firstContractOf(contract, state) {
+  return lineageOf(contract, state).at(-1);
+}
+
+/**
+ * @param {Transaction} entry
+ * @param {string} table
+ * @returns {[string, Record<string, any>][]} The written keys and records. A removed record is empty.
+ */
+function recordsIn(entry, table) {
+  return [...(entry.tables.get(table) ?? [])].map(([key, value]) => [textOf(key), jsonOf(value ?? undefined) ?? {}]);
+}
+
+// ---- The chain's own records ----
+
+/**
+ * @param {Change} change
+ * @returns {string | undefined}
+ */
+function faultOfCountersigners({ entry, state, before, after }) {
+  if (!entry.tables.get(COUNTERSIGNERS)?.has(before.key)) {
+    return undefined;
+  }
+  const changed = [...before.countersigners].find(([member, known]) => !isDeepStrictEqual(after.countersigners.get(member), known));
+  if (changed !== undefined) {
+    return `the record of countersigner ${changed[0]} was changed or removed`;
+  }
+  const added = [...after.countersigners].filter(([member]) => !before.countersigners.has(member));
+  if (added.length === 0) {
+    return "a write that adds no countersigner";
+  }
+  if (!hasContinuityLevel(state)) {
+    return "a countersigner before format level 7";
+  }
+  if (firstContractOf(before.contract, state) !== before.contract) {
+    return "a countersigner that is not recorded under the lineage's first contract";
+  }
+  const forged = added.find(([member, countersigner]) => !isNominated(member, countersigner, before.contract, state));
+  return forged === undefined ? undefined : `a key that member ${forged[0]} has not signed for this contract`;
+}
+
+/**
+ * @param {string} member
+ * @param {Countersigner} countersigner
+ * @param {string} contractId
+ * @param {View} state
+ * @returns {boolean}
+ */
+function isNominated(member, { publicKey, request }, contractId, state) {
+  // The service's JSON parser also accepts the two fields as an array.
+  const payloads = [{ contractId, publicKey }, [contractId, publicKey]];
+  return payloads.some((payload) => isSignedPayload(request, { member, type: "countersigner", payload }, state));
+}
+
+/**
+ * @param {Change} change
+ * @returns {string | undefined}
+ */
+function faultOfLinks(change) {
+  const { entry, before, after } = change;
+  const links = appendedLinks(change);
+  const isConsecutive = links.every((link, index) => link?.count === before.length + index + 1 && typeof link.digest === "string");
+  if (!isConsecutive) {
+    return `the new links do not directly follow link ${before.length}`;
+  }
+  if (links.length > 0 && after.countersigners.size === 0) {
+    return "a link without a countersigner";
+  }
+  const length = entry.tables.get(DISCLOSURE_COUNTS)?.get(before.key);
+  if (length !== (links.length === 0 ? undefined : String(before.length + links.length))) {
+    return `the recorded length does not match the ${links.length} new links`;
+  }
+  const limit = entry.tables.get(CHECKPOINTS)?.has(before.key) ? after.signedByAll() : 0;
+  const lost = [...(entry.tables.get(before.table) ?? [])].find(([count, link]) => link === null && !(Number(count) < limit));
+  return lost === undefined ? undefined : `link ${textOf(lost[0])} was removed without a later checkpoint of every countersigner`;
+}
+
+/**
+ * @param {Change} change
+ * @returns {(Link | undefined)[]} One item for each written link, which is undefined if that link was written elsewhere.
+ */
+function appendedLinks({ entry, before, after }) {
+  const written = [...(entry.tables.get(before.table)?.values() ?? [])].filter((link) => link !== null);
+  return written.map((_, index) => after.link(before.length + index + 1));
+}
+
+/**
+ * @param {Change} change
+ * @returns {string | undefined}
+ */
+function faultOfCheckpoints({ entry, before, after }) {
+  if (!entry.tables.get(CHECKPOINTS)?.has(before.key)) {
+    return undefined;
+  }
+  const members = [...new Set([...before.checkpoints.keys(), ...after.checkpoints.keys()])];
+  const signers = members.filter((member) => !isDeepStrictEqual(before.checkpoints.get(member), after.checkpoints.get(member)));
+  if (signers.length === 0) {
+    return "a write that records no checkpoint";
+  }
+  return signers.map((member) => faultOfCheckpoint(member, after.checkpoints.get(member), before)).find((fault) => fault !== undefined);
+}
+
+/**
+ * @param {string} member
+ * @param {Checkpoint | undefined} checkpoint
+ * @param {Chain} chain The chain before the checkpoint.
+ * @returns {string | undefined}
+ */
+function faultOfCheckpoint(member, checkpoint, chain) {
+  if (!Number.isSafeInteger(checkpoint?.count) || checkpoint.count <= chain.signedBy(member)) {
+    return `the checkpoint of member ${member} was removed, or does not advance beyond link ${chain.signedBy(member)}`;
+  }
+  const link = chain.link(checkpoint.count);
+  if (link === undefined || link.digest !== checkpoint.digest) {
+    return `the checkpoint of member ${member} does not match link ${checkpoint.count}`;
+  }
+  const isSigned = chain.countersigners.has(member) && isCheckpointSigned(checkpoint, chain.countersigners.get(member), chain.contract);
+  return isSigned ? undefined : `the checkpoint is not signed with a countersigning key of member ${member}`;
+}
+
+/**
+ * @param {Checkpoint} checkpoint
+ * @param {Countersigner} countersigner
+ * @param {string} contract
+ * @returns {boolean}
+ */
+function isCheckpointSigned({ count, digest, signature }, { publicKey }, contract) {
+  try {
+    // OpenSSL is stricter about the layout of PEM than the service.
+    const [, base64] = /-----BEGIN PUBLIC KEY-----([^-]*)-----END/.exec(publicKey);
+    const key = createPublicKey({ key: Buffer.from(base64, "base64"), format: "der", type: "spki" });
+    const hash = CURVE_HASHES.get(key.asymmetricKeyDetails.namedCurve);
+    const statement = Buffer.from(`cgs checkpoint\n${count}\n${digest}\n${contract}`);
+    const isHex = /^([0-9a-f]{2})+$/i.test(signature);
+    return hash !== undefined && isHex && verify(hash, statement, { key, dsaEncoding: "ieee-p1363" }, Buffer.from(signature, "hex"));
+  } catch {
+    return false;
+  }
+}
+
+// ---- Events that need a link ----
+
+/**
+ * @param {Change} change
+ * @param {string} table
+ * @param {{ kind?: string }} record
+ * @returns {string | undefined}
+ */
+function faultOfRelease(change, table, { kind }) {
+  if (appendedLinks(change).length > 0 || (table === RELEASES && REPORT_KINDS.includes(kind))) {
+    return undefined;
+  }
+  return table === RELEASES ? `a release of the kind ${kind} without a link` : "a charge without a link";
+}
+
+/**
+ * @param {Change} change
+ * @param {string} contract The result's own contract, which can be any in the lineage.
+ * @param {{ step?: string, resultId?: string }} record
+ * @returns {string | undefined}
+ */
+function faultOfResultStep(change, contract, { step, resultId }) {
+  /** @type {(link: Link | undefined) => boolean} */
+  const isForResult = (link) => isDeepStrictEqual(link?.result, [contract, resultId]);
+  if (step === "announced") {
+    return appendedLinks(change).some(isForResult) ? undefined : `result ${resultId} was announced without its link`;
+  }
+  if (!READING_STEPS.includes(step)) {
+    return undefined;
+  }
+  const { before } = change;
+  const signed = before.signedByAll();
+  // A new countersigner has signed nothing, but the oldest links can have been removed before it joined.
+  for (let count = before.length; count > signed && before.link(count) !== undefined; count--) {
+    if (isForResult(before.link(count))) {
+      return `result ${resultId} was ${step} before every countersigner had signed link ${count}`;
+    }
+  }
+  return undefined;
+}
+
+/**
+ * @param {Transaction} entry
+ * @param {View} state
+ * @returns {Withdrawal[]} The consents that members withdraw, and the secrets that they delete.
+ */
+function withdrawalsIn(entry, state) {
+  const deletions = recordsIn(entry, DELETED_SECRETS).filter(([, { idType }]) => idType === "member");
+  const withdrawals = deletions.map(([contract, { id }]) => ({ contract, member: id }));
+  for (const table of [EXECUTION_STATUS, DOCUMENT_STATUS]) {
+    for (const [key, record] of recordsIn(entry, table)) {
+      const contract = table === EXECUTION_STATUS ? key : contractOfOption(key, state);
+      const known = withdrawnMembers(statusesAt(table, key, state));
+      const members = withdrawnMembers(rowsOf(record)).filter((member) => !known.includes(member));
+      withdrawals.push(...members.map((member) => ({ contract, member })));
+    }
+  }
+  return withdrawals;
+}
+
+/**
+ * @param {string[][]} rows
+ * @returns {string[]}
+ */
+function withdrawnMembers(rows) {
+  return rows.filter(([, status, kind]) => status === "disabled" && kind !== "user").map(([member]) => member);
+}
+
+/**
+ * @param {string} key A user document's ID, an underscore and an option, which contains no underscore.
+ * @param {View} state
+ * @returns {string}
+ */
+function contractOfOption(key, state) {
+  const document = key.slice(0, key.lastIndexOf("_"));
+  return jsonOf(state.get(ACCEPTED_USER_DOCUMENTS, binaryOf(document)))?.contractId ?? "";
+}
