@@ -1,6 +1,7 @@
 //! Benchmarks a release build against a baseline server measured in the same run. Start it with `cargo xtask bench`,
 //! which builds the binaries and passes their paths in `CGS_BIN` and `CGS_LOADGEN`.
 
+mod countersigning;
 mod custody;
 mod decisions;
 mod evidence;
@@ -75,6 +76,9 @@ async fn measure(options: &Options, directory: &Path, keys: &KeyFolder, figures:
     }
     if options.wants("custody") {
         figures.custody = Some(custody::measure(options, directory, keys).await?);
+    }
+    if options.wants("countersigning") {
+        figures.countersigning = Some(countersigning::measure(directory, keys).await?);
     }
     if options.wants("nodes") {
         figures.nodes = Some(nodes::measure(options, directory, keys).await?);

@@ -3,7 +3,7 @@
 use suites::Result;
 
 /// All benchmark steps, in execution order.
-const STEPS: [&str; 16] = [
+const STEPS: [&str; 17] = [
     "load",
     "rooms",
     "lives",
@@ -11,6 +11,7 @@ const STEPS: [&str; 16] = [
     "restart",
     "recovery",
     "custody",
+    "countersigning",
     "nodes",
     "cuts",
     "decisions",
@@ -23,7 +24,7 @@ const STEPS: [&str; 16] = [
 ];
 /// The sustained-load step. It takes an hour, so it runs only when selected explicitly.
 pub const STEADY: &str = "steady";
-const USAGE: &str = "--rounds N, --seconds S, --transactions N, --minutes N, --quick, --only load,rooms,lives,memory,restart,recovery,custody,nodes,cuts,decisions,pages,questions,storage,proofs,evidence,steady, --write";
+const USAGE: &str = "--rounds N, --seconds S, --transactions N, --minutes N, --quick, --only load,rooms,lives,memory,restart,recovery,custody,countersigning,nodes,cuts,decisions,pages,questions,storage,proofs,evidence,steady, --write";
 
 /// Selects which benchmarks run, and for how long.
 pub struct Options {

@@ -9,15 +9,11 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 use crypto::{SigningKey, hpke, sha256};
 use futures_util::future::try_join_all;
 use serde_json::{Value, json};
-use suites::{
-    Api, ApiResponse, CleanRoom, Consortium, KeyFolder, Member, Node, Result, Settings, action, cgs_binary, run,
-};
+use suites::study::{self, CONTRACT, path};
+use suites::{Api, ApiResponse, CleanRoom, Consortium, KeyFolder, Member, Node, Result, Settings, cgs_binary, run};
 
 use crate::load::median;
 use crate::options::Options;
-
-const CONTRACT: &str = "study";
-const ANALYSIS: &str = "study.counts";
 
 /// The numbers of questions at which requests are timed, the two audits run, and requests are timed again.
 const SIZES: [usize; 4] = [100, 1_020, 8_685, 10_000];
@@ -104,8 +100,7 @@ impl<'a> Study<'a> {
         let member = consortium.first();
         let (as_member, as_room) = (node.api(Some(member))?, node.api(None)?);
         let room = CleanRoom::genuine()?;
-        accept_contract(consortium, &as_room, &as_member, &room).await?;
-        let digest = accept_analysis(&as_member, member).await?;
+        let digest = study::agree(node, consortium, &room, &study::terms(&[member], 1_000_000)).await?;
         let content = STANDARD.encode(format!("{:<1024}", json!({"people": 390}).to_string()));
         Ok(Self {
             member,
@@ -158,11 +153,8 @@ impl<'a> Study<'a> {
     fn sign_question(&self) -> Result<(String, Value)> {
         let number = self.asked.replace(self.asked.get() + 1);
         let id = format!("counts-{}", hex::encode(&sha256(&number.to_be_bytes())[..6]));
-        let question = json!({
-            "contractId": CONTRACT, "questionId": id, "analysis": ANALYSIS, "digest": self.digest,
-            "parameters": {"low": number},
-        });
-        Ok((id, json!({"request": self.sign("result_question", &question)?})))
+        let body = study::question(self.member, &id, &self.digest, number)?;
+        Ok((id, body))
     }
 
     fn sign(&self, kind: &str, payload: &Value) -> Result<String> {
@@ -194,55 +186,6 @@ impl<'a> Study<'a> {
         post(&self.as_member, format!("results/{id}/approve"), &approval).await?;
         Ok(())
     }
-}
-
-fn path(rest: &str) -> String {
-    format!("/app/contracts/{CONTRACT}/{rest}")
-}
-
-async fn accept_contract(consortium: &Consortium, anonymous: &Api, as_member: &Api, room: &CleanRoom) -> Result<()> {
-    let member = &consortium.first().id;
-    let terms = json!({
-        "parties": [member],
-        "budgets": [{"name": "privacy", "most": 1_000_000, "onlyApproved": true}],
-        "results": {"reviewers": [member], "needs": 1, "recipients": [{"id": member, "idType": "member"}]},
-    });
-    let contract = json!({"data": "what may be computed", "terms": terms});
-    let draft = as_member.put(&format!("/app/contracts/{CONTRACT}"), &contract).await?;
-    draft.expect_status(200)?;
-    let claims = json!({"x-ms-sevsnpvm-hostdata": room.host_data, "x-ms-sevsnpvm-is-debuggable": false});
-    let policy = json!({"contractId": CONTRACT, "type": "add", "claims": claims});
-    let actions = [
-        action("set_contract", &json!({"contractId": CONTRACT, "contract": contract})),
-        action("set_clean_room_policy", &policy),
-    ];
-    consortium.pass(anonymous, &actions).await?;
-    Ok(())
-}
-
-/// Has the member propose and accept an analysis, and returns the digest of its data.
-async fn accept_analysis(api: &Api, member: &Member) -> Result<String> {
-    let data = json!({"analysis": {
-        "language": "people_1", "text": "people in patients\nwith patients.age $low to 99", "amounts": {"privacy": 1},
-        "parameters": {"low": {"type": "integer", "least": 0, "most": 1_000_000}},
-    }});
-    let mut document = json!({"contractId": CONTRACT, "data": data});
-    let draft = api.put(&path(&format!("userdocuments/{ANALYSIS}")), &document).await?;
-    document["version"] = draft.expect_status(200)?.transaction.into();
-    let proposal = json!({
-        "name": "set_user_document",
-        "approvers": [{"approverId": member.id, "approverIdType": "member"}],
-        "args": {"documentId": ANALYSIS, "document": document},
-    });
-    api.put("/app/users/proposals/counts", &proposal)
-        .await?
-        .expect_status(200)?;
-    let ballot = json!({"ballot": "accepted"});
-    let vote = api
-        .post_json("/app/users/proposals/counts/ballots/submit", &ballot)
-        .await?;
-    vote.expect_status(200)?;
-    Ok(hex::encode(sha256(data.to_string().as_bytes())))
 }
 
 /// Sends a request until the node processes it. The workers all write the same tables, so a request can lose every

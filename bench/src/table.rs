@@ -2,6 +2,7 @@
 
 use suites::{Result, repository};
 
+use crate::countersigning::{CountersigningResults, IDLE_SECONDS};
 use crate::custody::{CustodyResults, STATE_MEBIBYTES};
 use crate::decisions::DecisionResults;
 use crate::evidence::EvidenceThroughput;
@@ -65,6 +66,7 @@ pub struct BenchmarkResults {
     pub restart: Option<RestartResults>,
     pub recoveries: Vec<RecoveryResults>,
     pub custody: Option<CustodyResults>,
+    pub countersigning: Option<CountersigningResults>,
     pub nodes: Option<ClusterResults>,
     /// Time for a three-node cluster to resume after a power cut.
     pub power_cuts: Option<Outages>,
@@ -124,6 +126,11 @@ impl BenchmarkResults {
                 self.recoveries.iter().map(recovery_row),
             ),
             table("Custody", &RESULTS, self.custody.iter().flat_map(custody_rows)),
+            table(
+                "Countersigning",
+                &RESULTS,
+                self.countersigning.iter().flat_map(countersigning_rows),
+            ),
             table("Ledger verification", &PROOFS, self.proofs.iter().map(proof_row)),
             table(
                 "Evidence verification",
@@ -361,6 +368,14 @@ fn figure_row(figure: &CaseResults) -> String {
         figure.median(|round| round.0.p50),
         figure.median(|round| round.0.p99),
     )
+}
+
+fn countersigning_rows(results: &CountersigningResults) -> [String; 2] {
+    let idle = format!("Transactions of three idle agents in {IDLE_SECONDS} s");
+    [
+        row_with_limit("Time that three owners add to a key release (s)", results.added, 3, 0.5),
+        row_with_limit(&idle, results.idle_writes, 0, 0.0),
+    ]
 }
 
 fn custody_rows(custody: &CustodyResults) -> [String; 4] {

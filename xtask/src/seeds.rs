@@ -239,6 +239,12 @@ const SIMULATIONS: &[Simulation] = &[
     Simulation {
         package: "suites",
         suite: "suites",
+        test: "d153_limits_and_withdrawals_hold_over_all_copies",
+        length: Length::Whole("CGS_HISTORIES", "20"),
+    },
+    Simulation {
+        package: "suites",
+        suite: "suites",
         test: "responses_match_openapi_description",
         length: Length::Whole("EVERY_PLACE", "1"),
     },

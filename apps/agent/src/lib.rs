@@ -39,6 +39,7 @@ mod caller;
 mod configure;
 mod connections;
 mod control_socket;
+mod countersigner;
 mod daily_acknowledgement;
 mod discovery;
 mod docker;

@@ -36,7 +36,11 @@ impl Agent {
     pub async fn watch(&self) {
         let (inboxes, latest) = watch::channel(None);
         // Send reminders concurrently, so that a slow mail server cannot delay the confirmation of a restart.
-        tokio::join!(inspect(&self.0, &inboxes), remind(&self.0, latest));
+        tokio::join!(
+            inspect(&self.0, &inboxes),
+            remind(&self.0, latest),
+            crate::countersigner::run(&self.0)
+        );
     }
 
     /// Pins the latest transaction that the service has reported. Call this after [`Self::watch`] is stopped.
@@ -165,7 +169,7 @@ async fn inbox(
     let service = upstream.service().await?;
     let resending = service.resend_withdrawals(|withdrawal, refusal| match refusal {
         None => tracing::info!(%withdrawal, "a pending withdrawal is now in force"),
-        Some(why) => tracing::warn!(%withdrawal, %why, "a pending withdrawal was refused"),
+        Some(why) => tracing::warn!(%withdrawal, %why, "a pending withdrawal was refused, or is not countersigned"),
     });
     if let Err(why) = resending.await {
         tracing::warn!(%why, "a withdrawal is still pending");

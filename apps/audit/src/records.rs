@@ -112,17 +112,18 @@ impl AuditScope<'_> {
             .iter()
             .find_map(|prefix| table.strip_prefix(prefix))
             .is_some_and(|contract| self.has(contract));
-            let of_service = [
-                &TERMS_TABLES[..],
-                &RESTART_TABLES,
-                &MEMBER_KEY_TABLES,
-                &LINEAGE_TABLES,
-                &DECISION_INPUT_TABLES,
-                &CUSTODY_TABLES,
-                &[user_proposals::audit::PROPOSALS_INFO],
-            ]
-            .iter()
-            .any(|tables| tables.contains(&table));
+            let of_service = application::countersigning::audit::is_table(table)
+                || [
+                    &TERMS_TABLES[..],
+                    &RESTART_TABLES,
+                    &MEMBER_KEY_TABLES,
+                    &LINEAGE_TABLES,
+                    &DECISION_INPUT_TABLES,
+                    &CUSTODY_TABLES,
+                    &[user_proposals::audit::PROPOSALS_INFO],
+                ]
+                .iter()
+                .any(|tables| tables.contains(&table));
             let by_key = table == application::CONTRACTS;
             let by_value = table == ANALYSES || DOCUMENTS.iter().any(|(drafts, _)| *drafts == table);
             for (key, value) in entries {

@@ -279,6 +279,9 @@ impl<'a> AuditState<'a> {
             Ok(descriptions)
         };
         // These checks apply to every kind of transaction, so that a forged approval cannot hide in another step.
+        let uncountersigned = application::countersigning::audit::inconsistency(base.state, &entry.public);
+        let uncountersigned = uncountersigned.map(|why| Difference::new("countersigning", "consistent records", why));
+        self.report.contradict(entry.tx_id, Vec::from_iter(uncountersigned));
         let ballots = document_ballots::describe(base, entry, self.scope, &self.members);
         match descriptions {
             Ok(descriptions) => {

@@ -60,7 +60,7 @@ pub(crate) struct Context {
     /// Whether text output includes details. JSON output always does.
     pub(crate) verbose: bool,
     profile: Option<String>,
-    pin: PinPolicy,
+    pub(crate) pin: PinPolicy,
     reporter: Reporter,
     /// Returns the command-line arguments that are neither subcommands nor options.
     typed: fn() -> Vec<String>,
@@ -243,11 +243,11 @@ impl Context {
 
     /// Like [`Self::online`], for `work` that sends `withdrawals`. The profile keeps them before it connects, so that
     /// they are sent later if the command fails or is interrupted.
-    pub(crate) async fn withdrawing<T>(
+    pub(crate) async fn withdrawing(
         &self,
         withdrawals: &[AccessWithdrawal],
-        work: impl AsyncFnOnce(&Session) -> Result<T>,
-    ) -> Result<T> {
+        work: impl AsyncFnOnce(&Session) -> Result,
+    ) -> Result {
         let (profiles, profile) = (self.profiles()?, self.profile()?);
         let earlier = profiles.pending_withdrawals(&profile).unwrap_or_default();
         for withdrawal in withdrawals {
@@ -273,6 +273,22 @@ impl Context {
         };
         let source = ProfileSource::new(profiles, &profile, self.pin);
         let outcome = self.run(source, profile.clone(), false, work).await;
+        let pending = profiles.pending_withdrawals(&profile).unwrap_or_default();
+        let is_enforced = |withdrawal| profiles.enforces_withdrawal(&profile, withdrawal).unwrap_or(false);
+        if let Err(CliError::Client(why)) = &outcome
+            && withdrawals.iter().all(is_enforced)
+            && withdrawals.iter().any(|withdrawal| pending.contains(withdrawal))
+        {
+            self.note(format!(
+                "warning: the service has not confirmed this, so your profile will send it again. Any name after the contract's is \
+                 unchecked, so check its spelling: {}",
+                toolkit::output::one_line(&why.to_string())
+            ));
+            return self.show(
+                &serde_json::json!({ "withdrawn": withdrawals, "recorded": false }),
+                || "withdrawn: this profile countersigns for no copy of the service that lacks the withdrawal".into(),
+            );
+        }
         self.warn_of_pending_withdrawals(&profile);
         outcome
     }
@@ -283,6 +299,9 @@ impl Context {
         let resending = service.resend_withdrawals(|withdrawal, refusal| match refusal {
             _ if own.contains(withdrawal) => {}
             None => output.remark(format!("note: your earlier {withdrawal} is now in force")),
+            Some(why) if why.code() == Some(protocol::codes::AWAITING_OWNER) => {
+                output.remark(format!("warning: {}", toolkit::output::one_line(&why.to_string())));
+            }
             Some(why) => output.remark(format!(
                 "warning: your earlier {withdrawal} was refused. Unless it had already taken effect, check its \
                  spelling: {}",
@@ -297,7 +316,8 @@ impl Context {
         let Some(profiles) = &self.profiles else { return };
         match profiles.pending_withdrawals(profile) {
             Ok(pending) => {
-                for withdrawal in pending {
+                let is_enforced = |withdrawal| profiles.enforces_withdrawal(profile, withdrawal).unwrap_or(false);
+                for withdrawal in pending.iter().filter(|withdrawal| !is_enforced(withdrawal)) {
                     self.note(format!(
                         "warning: your {withdrawal} is pending, so do not rely on it yet. This profile sends it again \
                          with each command, and before it confirms a restart"

@@ -28,7 +28,7 @@ const EVERYDAY_OPTIONS: [(&str, &[&str]); 8] = [
     ("review", &["approve", "reject", "digest", "reason", "file", "to", "accept", "image", "expect-host-data", "retire-anchors"]),
     ("contract propose", &["file", "for", "owner", "node-host", "until", "budget", "host-here", "container-policy", "vote"]),
     ("contract amend", &["add-owner", "file", "until", "limit", "budget", "new-id", "first-reviewer", "as", "vote"]),
-    ("data provide", &["name", "raw", "sheet", "to", "accept", "allow-trusted-host", "share-columns", "column", "person", "widen"]),
+    ("data provide", &["name", "raw", "countersign", "to", "accept", "allow-trusted-host", "share-columns", "column", "person", "widen"]),
     ("data setup", &["remove", "allow-trusted-host", "no-store", "job-outputs", "vault", "transit-key", "key-vault", "accept"]),
     ("job try", &["contract", "input", "table", "parameter", "set", "to", "main", "environment", "engine"]),
     ("job propose", &["input", "later-versions", "parameter", "runs", "name", "title", "main", "environment", "engine", "vote"]),

@@ -271,8 +271,9 @@ async fn send(
         },
     };
     describe_signature(&format!(
-        "provide the data set {name} to {contract}, store it in {store}{}",
-        host.intent_suffix()
+        "provide the data set {name} to {contract}, store it in {store}{}{}",
+        host.intent_suffix(),
+        file.intent_suffix()
     ));
     let request = Request {
         contract,
@@ -285,6 +286,7 @@ async fn send(
         },
         job_outputs: None,
         is_replacing,
+        is_countersigned: file.is_countersigned,
         read_at: current.read_at,
     };
     visit

@@ -87,6 +87,8 @@ pub(crate) struct PendingUpload {
     pub(crate) read_at: Option<Precondition>,
     /// The submitted value of the checkbox that allows trusted hosts, which is empty if the box was not ticked.
     pub(crate) host_choice: String,
+    /// Whether the owner requires this profile's countersignature for every disclosure.
+    pub(crate) is_countersigned: bool,
     /// Whether the owner accepts that the service will hold a key that the owner's key service has held so far.
     pub(crate) moves_key: bool,
     /// The name that the owner has entered for a data set, or an empty string.
@@ -148,6 +150,7 @@ struct UploadFields {
     is_raw: bool,
     leaves_out: bool,
     moves_key: bool,
+    is_countersigned: bool,
     host_choice: String,
     read_at: Option<Precondition>,
 }
@@ -160,6 +163,7 @@ impl UploadFields {
             "replace" => self.is_replacing = true,
             "accept-columns" => self.accepts_columns = true,
             "raw" => self.is_raw = true,
+            "countersign" => self.is_countersigned = true,
             LEAVE_OUT => self.leaves_out = true,
             MOVE_KEY => self.moves_key = true,
             host_permission::FIELD => self.host_choice = value,
@@ -187,6 +191,14 @@ impl fmt::Debug for PendingUpload {
 }
 
 impl PendingUpload {
+    /// Returns the words that extend the description of a signature with the choice to countersign.
+    pub(crate) fn intent_suffix(&self) -> &'static str {
+        match self.is_countersigned {
+            true => ", and require this machine's countersignature for good",
+            false => "",
+        }
+    }
+
     pub(crate) fn attempt(&self) -> Attempt {
         self.attempt.lock().clone()
     }
@@ -346,6 +358,7 @@ impl PendingUploads {
             leaves_out: fields.leaves_out,
             read_at: fields.read_at,
             host_choice: fields.host_choice,
+            is_countersigned: fields.is_countersigned,
             moves_key: fields.moves_key,
             data_name: fields.data_name,
             is_replacing: fields.is_replacing,
@@ -477,6 +490,7 @@ pub(crate) mod tests {
             read_at: None,
             replaces: None,
             host_choice: String::new(),
+            is_countersigned: false,
             moves_key: false,
             data_name: String::new(),
             is_replacing: false,

@@ -69,6 +69,7 @@ mod changes;
 mod concurrent;
 mod connection;
 mod consensus;
+pub mod countersigning;
 pub mod custody;
 mod custody_head;
 mod endpoint;

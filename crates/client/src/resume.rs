@@ -107,7 +107,7 @@ struct ResumeResponse {
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct SeenTransaction {
+pub(crate) struct SeenTransaction {
     transaction_id: String,
     receipt: Receipt,
 }
@@ -222,16 +222,21 @@ impl Service {
             if answer.resume.is_none_or(|now| now.statement != *statement) {
                 return Ok(false);
             }
-            let seen = answer.seen.filter(|seen| seen.transaction_id == pin.transaction_id);
-            let seen = seen.ok_or_else(|| {
-                ClientError::malformed(RESUME_PATH, format!("the response has no receipt for {tx_id}"))
-            })?;
-            pin.compare(&seen.receipt)
-                .map_err(|fork| ClientError::Forked { fork })?;
-            self.verify_receipt(tx_id, &seen.receipt)?;
+            self.check_seen_transaction(pin, answer.seen)?;
             statement.check_not_lost(tx_id)?;
         }
         Ok(true)
+    }
+
+    /// Checks that the copy which sent `seen` contains the pinned transaction.
+    pub(crate) fn check_seen_transaction(&self, pin: &Pin, seen: Option<SeenTransaction>) -> Result<()> {
+        let tx_id = pin.tx_id().unwrap_or_default();
+        let seen = seen.filter(|seen| seen.transaction_id == pin.transaction_id);
+        let seen =
+            seen.ok_or_else(|| ClientError::malformed("the response", format!("it has no receipt for {tx_id}")))?;
+        pin.compare(&seen.receipt)
+            .map_err(|fork| ClientError::Forked { fork })?;
+        self.verify_receipt(tx_id, &seen.receipt)
     }
 
     /// Signs a restart that has been checked, after sending it the profile's pending withdrawals. The call is idempotent.

@@ -63,6 +63,8 @@ pub struct Service {
     max_lag: Duration,
     /// The `remove_…` actions of the accepted proposals that have been examined, by proposal ID. They never change.
     examined_proposals: Mutex<BTreeMap<String, Vec<Action>>>,
+    /// The withdrawals that another profile of the caller has countersigned, newest first.
+    countersigned_withdrawals: Mutex<Vec<crate::AccessWithdrawal>>,
     gate: GateContext,
 }
 
@@ -88,6 +90,7 @@ impl Service {
             is_open: AtomicBool::new(false),
             max_lag: MAX_LAG,
             examined_proposals: Mutex::default(),
+            countersigned_withdrawals: Mutex::default(),
             gate: GateContext::default(),
         }
     }
@@ -102,6 +105,12 @@ impl Service {
 
     pub(crate) fn examined_proposals(&self) -> &Mutex<BTreeMap<String, Vec<Action>>> {
         &self.examined_proposals
+    }
+
+    pub(crate) fn countersigned_withdrawals(&self) -> std::sync::MutexGuard<'_, Vec<crate::AccessWithdrawal>> {
+        self.countersigned_withdrawals
+            .lock()
+            .unwrap_or_else(std::sync::PoisonError::into_inner)
     }
 
     /// Reads a value stored in the profile. Returns `None` if there is no such value or no profile.

@@ -49,8 +49,9 @@ impl Profiles {
         if profile.member_key_file.is_none() && profile.token_file.is_none() {
             return Ok(());
         }
-        self.withdrawal_file(name)?
-            .add(&PendingWithdrawal::new(withdrawal, member)?)
+        let pending = PendingWithdrawal::new(withdrawal, member)?;
+        let enforced = self.countersigning_file(name)?.withdraw(withdrawal);
+        self.withdrawal_file(name)?.add(&pending).and(enforced)
     }
 
     /// Undoes [`Self::keep_withdrawal`], for a task that turns out to be invalid before it sends the withdrawal.
@@ -58,6 +59,7 @@ impl Profiles {
     /// # Errors
     /// See [`Self::pending_withdrawals`].
     pub fn discard_withdrawal(&self, name: &str, withdrawal: &AccessWithdrawal) -> Result<()> {
+        self.countersigning_file(name)?.undo(withdrawal, 1)?;
         self.withdrawal_file(name)?
             .remove(|kept| kept.withdrawal == *withdrawal)
     }
@@ -89,7 +91,7 @@ impl Service {
     }
 
     /// Sends the profile's pending withdrawals again, and calls `report` for each one that is now in force, or
-    /// with the service's refusal. A refusal is reported even during an unconfirmed restart, so that the member can
+    /// with the service's refusal, which is `AwaitingOwner` if the caller's countersigning profile has not seen it. A refusal is reported even during an unconfirmed restart, so that the member can
     /// correct a misspelt name before it confirms. Sends nothing if none is pending.
     ///
     /// # Errors
@@ -122,7 +124,12 @@ impl Service {
             };
             match is_refused {
                 Some(true) => report(withdrawal, Some(answer.refusal())),
-                Some(false) if finished.is_ok() => report(withdrawal, None),
+                Some(false) if finished.is_ok() => {
+                    report(
+                        withdrawal,
+                        Box::pin(self.confirm_withdrawal(withdrawal, &answer)).await.err(),
+                    );
+                }
                 _ => {}
             }
             outcome = outcome.and(finished);
@@ -146,6 +153,17 @@ impl Service {
         withdrawal: AccessWithdrawal,
         grant: impl Future<Output = Result<Answer>>,
     ) -> Result<Answer> {
+        let grant = async {
+            let Some(file) = self.countersigning_file() else {
+                return grant.await;
+            };
+            let decisions = file.read()?.decisions(&withdrawal);
+            let answer = grant.await?;
+            if answer.status < 300 && decisions > 0 {
+                file.undo(&withdrawal, decisions)?;
+            }
+            Ok(answer)
+        };
         let Some(file) = self.withdrawal_file() else {
             return grant.await;
         };
@@ -240,7 +258,9 @@ impl Service {
     /// A profile that cannot be written must not stop a withdrawal, so only an invalid ID is an error.
     fn keep_withdrawal(&self, withdrawal: &AccessWithdrawal) -> Result<PendingWithdrawal> {
         let entry = PendingWithdrawal::new(withdrawal, self.calling_member())?;
-        if let Some(Err(why)) = self.withdrawal_file().map(|file| file.add(&entry)) {
+        let enforced = self.countersigning_file().map(|file| file.withdraw(withdrawal));
+        let kept = self.withdrawal_file().map(|file| file.add(&entry));
+        if let Some(why) = enforced.into_iter().chain(kept).find_map(Result::err) {
             tracing::warn!(%why, "the withdrawal could not be kept in the profile");
         }
         Ok(entry)
@@ -252,11 +272,13 @@ impl Service {
                 return self.post_withdrawal(&entry.withdrawal, true).await;
             };
             // A new withdrawal is sent even if another process hangs.
-            let _turn = file.take_turn().await.ok();
+            let turn = file.take_turn().await.ok();
             let answer = self.post_withdrawal(&entry.withdrawal, true).await?;
             if let Err(why) = self.finish_withdrawal(&file, &entry, &answer).await {
                 tracing::debug!(%why, "the withdrawal stays pending");
             }
+            drop(turn);
+            self.confirm_withdrawal(&entry.withdrawal, &answer).await?;
             Ok(self.resolve_retried_deletion(&file, &entry, answer))
         })
     }

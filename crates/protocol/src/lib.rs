@@ -13,6 +13,7 @@ mod ballots;
 pub mod codes;
 pub mod consent;
 pub mod continuity;
+pub mod countersigning;
 pub mod custody;
 mod deciders;
 mod fields;

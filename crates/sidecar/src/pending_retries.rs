@@ -42,6 +42,8 @@ pub(crate) struct PendingRequest<'a> {
     item: &'a str,
     pub(crate) request: CountedRequest,
     progress: AttemptStatus,
+    /// Whether the request can be repeated for as long as the service remembers it, unlike that for a token.
+    is_timeless: bool,
 }
 
 /// What is known about the outcome of the current attempt.
@@ -87,6 +89,7 @@ impl UnansweredRequests {
             item,
             request,
             progress: AttemptStatus::Unknown,
+            is_timeless: max_age >= DEDUPLICATION_WINDOW,
         }
     }
 
@@ -117,6 +120,9 @@ impl PendingRequest<'_> {
             Ok(_) => AttemptStatus::Answered,
             Err(why) => progress_after(why),
         };
+        if self.is_timeless && matches!(&outcome, Err(SidecarError::Service(why)) if is_withheld(why)) {
+            self.request.since = Instant::now();
+        }
         match outcome {
             Err(SidecarError::Service(ClientError::Unreachable { url, why })) if self.request.may_be_done => {
                 Err(ClientError::OutcomeUnknown {
@@ -141,11 +147,16 @@ impl Drop for PendingRequest<'_> {
     }
 }
 
+/// Returns whether the service has counted the request, and keeps its response until the owners have countersigned.
+fn is_withheld(why: &ClientError) -> bool {
+    why.code() == Some(protocol::codes::AWAITING_OWNER)
+}
+
 /// Infers from an error whether the service may have processed the attempt.
 fn progress_after(why: &SidecarError) -> AttemptStatus {
     match why {
-        SidecarError::Service(why) if why.is_outcome_unknown() => AttemptStatus::Unknown,
-        // Like a 4xx status, a 503 response guarantees that the request had no effect.
+        SidecarError::Service(why) if why.is_outcome_unknown() || is_withheld(why) => AttemptStatus::Unknown,
+        // Like a 4xx status, any other 503 response guarantees that the request had no effect.
         SidecarError::Service(ClientError::Refused {
             status: ..=499 | 503, ..
         }) => AttemptStatus::Nothing,

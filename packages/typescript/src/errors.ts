@@ -6,6 +6,7 @@ const ADVICE: Readonly<Record<string, string>> = {
     "AgentTokenMissing": "Pass the agent's token to `Member`.",
     "AgentUnreachable": "Start a member agent with `cgs agent serve --profile NAME`.",
     "ApiPathPrefixMissing": "Start the sidecar with --contract, or pass the contract name to `CleanRoom`.",
+    "AwaitingOwner": "An owner must countersign. To see which owner, run `cgs status`.",
     "BudgetExhausted": "The parties can increase the budget with `cgs contract extend`.",
     "CANotEnabled": "The members must vote to enable a certificate authority. Run `cgs ca enable`.",
     "ContractAlreadyExists": "Fetch and update the existing draft, or choose a different name.",

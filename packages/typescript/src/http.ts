@@ -19,8 +19,9 @@ const IDLE_MS = 2_000;
 const TRANSACTION = "x-ms-ccf-transaction-id";
 /** Codes after which a later request may succeed. */
 const TRANSIENT: ReadonlySet<string> = new Set(["EventsNotLoaded", "ServiceNotReady", "ServiceUnreachable"]);
-/** Codes of requests that were not carried out. */
+/** Codes of requests that were not carried out, or that a repeat does not carry out again. */
 const UNDONE: ReadonlySet<string> = new Set([
+  "AwaitingOwner",
   "EvidenceMissing",
   "NodeBehind",
   "NotReady",

@@ -12,7 +12,8 @@ const PASSING_CODES = [
   "AnswerInvalid",
   "ServiceAnswerInvalid",
   "NonceUnknown",
-  // A restart, handover or recovery, as in `packages/python/src/cgs/errors.py`.
+  // A restart, handover, recovery or missing countersignature, as in `packages/python/src/cgs/errors.py`.
+  "AwaitingOwner",
   "FrontendNotOpen",
   "NodeRetired",
   "RecoveryNotConfirmed",

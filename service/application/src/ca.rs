@@ -21,6 +21,7 @@ use crate::{
         matching::DelegateName, release,
     },
     authorisation::{authorise, require_active_member},
+    countersigning::hold::Hold,
     key_age::KeyInUse,
     proposals::proposals_for,
     records::{self, JsonFields, invalid},
@@ -179,7 +180,6 @@ pub fn endorse(
     let period = leaf_period(context, days, &issuer)?;
     authority.record_issued_until(tx, contract, period.until)?;
     let bundle = authority.bundle(seconds(context));
-    let serial = serial_from(&context.random("serial of a leaf"));
     let statements = [("subject", subject), ("names", &names)];
     let statements = if names.is_empty() {
         &statements[..1]
@@ -188,10 +188,18 @@ pub fn endorse(
     };
     let content = to_js_text(&data);
     let item = ReleasedItem {
-        kind: "certificate",
-        id: &hex::encode(serial),
+        kind: release::CERTIFICATE,
+        id: "",
         statements,
         content: &content,
+    };
+    let mut serial = serial_from(&context.random("serial of a leaf"));
+    if let Some(recorded) = Hold::recorded_item(tx, &verified, &item.identity())? {
+        hex::decode_to_slice(recorded, &mut serial).map_err(ApiError::internal)?;
+    }
+    let item = ReleasedItem {
+        id: &hex::encode(serial),
+        ..item
     };
     release(tx, context, &verified, item, move || {
         let certificate = leaf.endorse(period, &serial, &authority.key()?, &issuer);

@@ -17,10 +17,11 @@ use strict_input::amount::Amount;
 use crate::{
     analyses::{self, ApprovedAnalysis},
     attested::{
-        AdmittedRequest, AttestedContext, AttestedRequest, AttestedResult, HandlerError, authorise_or_verify,
-        charge_digest, policy_difference, record_charge,
+        AdmittedRequest, AttestedContext, AttestedOutput, AttestedRequest, AttestedResult, HandlerError,
+        authorise_or_verify, charge_digest, policy_difference, record_charge,
     },
     authorisation::authorise,
+    countersigning::hold::{Hold, Validity},
     history::{
         HistoryError, Keys, LedgerHistory, Search, encode_url_component, page_size, parse_or_null, query_number,
     },
@@ -37,6 +38,8 @@ use crate::{
 
 /// Maximum length of a charge's purpose, in characters.
 const MAX_PURPOSE_CHARS: usize = 500;
+
+const REPEATED: &str = "repeated";
 
 const DEFAULT_PER_PAGE: usize = 100;
 const MAX_PER_PAGE: usize = 1000;
@@ -57,7 +60,7 @@ pub fn charge_budgets(tx: &mut Tx, caller: &Caller, input: &Input, context: &mut
         purpose: wanted.purpose,
         run: None,
     };
-    charge.apply_and_respond(tx, &request, context, Map::new())
+    charge.apply_once_countersigned(tx, &request, context, Map::new())
 }
 
 /// `POST /app/contracts/{contractId}/analyses/{documentId}/run`: charges one run of an approved analysis, and returns
@@ -76,7 +79,7 @@ pub fn run_analysis(tx: &mut Tx, caller: &Caller, input: &Input, context: &mut A
     };
     let run = AnalysisRun::for_analysis(tx, request.contract(), input.param("documentId"), &given)?;
     let answer = run.response_fields();
-    run.charge().apply_and_respond(tx, &request, context, answer)
+    run.charge().apply_once_countersigned(tx, &request, context, answer)
 }
 
 /// Prevents a trusted host from using up the budgets that attested clean rooms depend on, with charges that no member
@@ -322,6 +325,47 @@ impl Charge {
         })
     }
 
+    /// Like [`Self::apply_and_respond`], but withholds the response until the contract's countersigners have signed.
+    fn apply_once_countersigned(
+        self,
+        tx: &mut Tx,
+        request: &AdmittedRequest,
+        context: &AttestedContext,
+        mut answer: Map<String, Value>,
+    ) -> AttestedResult {
+        let contract = request.contract();
+        let fields = to_js_text(&self.record_fields().into());
+        let digest = charge_digest(request, &fields);
+        match Hold::take(
+            tx,
+            context,
+            request,
+            &json!(["charge", digest, fields]),
+            Validity::Fixed,
+        )? {
+            Hold::Free => self.apply_and_respond(tx, request, context, answer),
+            Hold::New(hold) => {
+                let charged = self.apply_and_respond(tx, request, context, answer)?;
+                // The ticket's item says whether an earlier request has paid for this one.
+                let item = if charged.record().is_some() { "" } else { REPEATED };
+                Ok(charged.withheld(hold.withhold(tx, context, item)?))
+            }
+            Hold::Renewed(why) => Ok(AttestedOutput::from(Output::empty()).withheld(why)),
+            Hold::Signed { recorded, item } => {
+                let lineage = require_consent(tx, contract, context.now())?;
+                let mut budgets = spending::status(tx, &lineage)?;
+                budgets.retain(|budget| self.amounts.contains_key(&budget.name));
+                put_remaining_with_warnings(&mut answer, &budgets);
+                if item == REPEATED {
+                    mark_repeated(&mut answer, None);
+                } else {
+                    answer.insert("transactionId".into(), recorded.to_string().into());
+                }
+                Ok(Output::json(&answer.into()).into())
+            }
+        }
+    }
+
     /// Applies and records the charge, unless a previous attempt already recorded it, and builds the response. `answer`
     /// holds additional response fields.
     fn apply_and_respond(
@@ -342,11 +386,7 @@ impl Charge {
         let of_question = self.run.as_ref().is_some_and(|run| run.question.is_some());
         let digest = charge_digest(request, &to_js_text(&Value::Object(record.clone()))).filter(|_| !of_question);
         let charged = self.apply_to_budgets(tx, contract, digest.as_deref(), context.clocks())?;
-        put_remaining(&mut answer, &charged.budgets);
-        let warnings: Vec<String> = charged.budgets.iter().filter_map(RemainingBudget::warning).collect();
-        if !warnings.is_empty() {
-            answer.insert("warnings".into(), json!(warnings));
-        }
+        put_remaining_with_warnings(&mut answer, &charged.budgets);
         if let Some(earlier) = charged.earlier {
             mark_repeated(&mut answer, Some(earlier));
             return Ok(Output::json(&answer.into()).into());
@@ -406,11 +446,19 @@ fn put_remaining(into: &mut Map<String, Value>, budgets: &[RemainingBudget]) {
     put_amounts(into, ["left", "exactLeft"], &left.collect(), Amount::thousandths);
 }
 
+fn put_remaining_with_warnings(into: &mut Map<String, Value>, budgets: &[RemainingBudget]) {
+    put_remaining(into, budgets);
+    let warnings: Vec<String> = budgets.iter().filter_map(RemainingBudget::warning).collect();
+    if !warnings.is_empty() {
+        into.insert("warnings".into(), json!(warnings));
+    }
+}
+
 /// Marks a response as a repeat of an existing charge and adds that charge's transaction ID. The mark tells the
 /// workload that it may already have output a result for this charge.
 fn mark_repeated(into: &mut Map<String, Value>, transaction: Option<String>) {
     add_some(into, "transactionId", transaction);
-    into.insert("repeated".into(), true.into());
+    into.insert(REPEATED.into(), true.into());
 }
 
 /// Reads the exact amounts from a record, preferring the `exact` field over the rounded field.

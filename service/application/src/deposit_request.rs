@@ -26,6 +26,9 @@ pub struct ConditionalDeposit {
     /// A base64-encoded `COSE_Sign1` message of type `consent` over `{serviceKey, contractId, item, action, readAt,
     /// nonce}`. It is ignored if the caller is a user.
     pub request: Option<String>,
+    /// A base64-encoded `COSE_Sign1` message of type `countersigner` over `{contractId, publicKey}`, with the ID of the
+    /// lineage's first contract. Nothing is then disclosed under the lineage without that key's checkpoint. Only for secrets.
+    pub countersigner: Option<String>,
 }
 
 /// The body of a request that stores a deposit, in either form. It has no `Debug`, because it contains the deposit.
@@ -33,6 +36,7 @@ pub(crate) struct DepositRequest {
     /// The route's ordinary body.
     pub(crate) body: Value,
     pub(crate) conditions: DepositConditions,
+    pub(crate) countersigner: Option<Value>,
     request: Option<Value>,
 }
 
@@ -42,6 +46,7 @@ impl DepositRequest {
         Self {
             body,
             conditions: DepositConditions::default(),
+            countersigner: None,
             request: None,
         }
     }
@@ -56,7 +61,8 @@ impl DepositRequest {
         if is_ordinary || body.get("deposit").is_none() {
             // An older node would store such a deposit, and ignore its conditions.
             let conditions = body.get("conditions");
-            if conditions.is_some_and(|given| given.get("custody").or(given.get("policy")).is_some()) {
+            let has_conditions = conditions.is_some_and(|given| given.get("custody").or(given.get("policy")).is_some());
+            if has_conditions || body.get("countersigner").is_some() {
                 require_level_3(tx, "conditional deposits")?;
                 return Err(invalid(
                     "Nothing was stored, because a request with conditions must have the form {deposit, conditions}. \
@@ -70,17 +76,19 @@ impl DepositRequest {
         let deposit = take("deposit");
         let conditions = take("conditions");
         let request = take("request");
+        let countersigner = Some(take("countersigner")).filter(|given| !given.is_null());
         let conditions = Option::<DepositConditions>::deserialize(conditions);
         let conditions = conditions.map_err(|why| invalid(format!("conditions is malformed: {why}.")))?;
-        let is_known = |name: &String| ["deposit", "conditions", "request"].contains(&name.as_str());
+        let is_known = |name: &String| ["deposit", "conditions", "request", "countersigner"].contains(&name.as_str());
         if !deposit.is_object() || !body.as_object().is_some_and(|fields| fields.keys().all(is_known)) {
             return Err(invalid(
-                "deposit must be an object, and only conditions and request can accompany it.",
+                "deposit must be an object, and only conditions, request and countersigner can accompany it.",
             ));
         }
         Ok(Self {
             body: deposit,
             conditions: conditions.unwrap_or_default(),
+            countersigner,
             request: Some(request),
         })
     }

@@ -59,6 +59,7 @@ pub mod ca;
 pub mod changes;
 pub mod charges;
 pub mod contracts;
+pub mod countersigning;
 pub mod delegates;
 mod deposit_request;
 pub mod deposits;

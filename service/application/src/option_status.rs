@@ -304,6 +304,15 @@ pub(crate) fn member_consents(tx: &mut Tx, contract: &str, member: &str) -> Resu
     Ok(!execution_status(tx, &lineage)?.is_disabled_by(member))
 }
 
+/// Returns whether a member has withdrawn its consent to execute a contract, even if that consent is no longer needed.
+///
+/// # Errors
+/// 500 if a record is invalid.
+pub(crate) fn has_withdrawn(tx: &mut Tx, contract: &str, member: &str) -> Result<bool> {
+    let lineage = Lineage::read(tx, contract)?;
+    Ok(execution_status(tx, &lineage)?.is_disabled_by(member))
+}
+
 /// Returns the status of a contract's runtime option, in its API response form.
 ///
 /// # Errors

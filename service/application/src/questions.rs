@@ -52,6 +52,7 @@ use crate::{
     },
     authorisation::require_active_member,
     charges,
+    countersigning::hold::{Hold, Validity},
     evidence::EvidenceQueue,
     format_level::{require_level_2, require_level_5},
     history::invalid_query_value,
@@ -377,23 +378,47 @@ pub fn begin(
     context: &mut AttestedContext,
 ) -> AttestedResult {
     let (request, data) = charges::verify_signed_request(tx, caller, &input, context)?;
-    let contract = request.contract();
     let id = input.param("questionId");
+    // Starting a question twice charges it once, so every attempt can run all the checks.
+    let begun = start(tx, &request, id, &data, context)?;
+    Ok(
+        match Hold::take(
+            tx,
+            context,
+            &request,
+            &serde_json::json!(["begin", id, data]),
+            Validity::Fixed,
+        )? {
+            Hold::Free | Hold::Signed { .. } => begun,
+            Hold::New(hold) => begun.withheld(hold.withhold(tx, context, id)?),
+            Hold::Renewed(why) => begun.withheld(why),
+        },
+    )
+}
+
+fn start(
+    tx: &mut Tx,
+    request: &AdmittedRequest,
+    id: &str,
+    data: &serde_json::Value,
+    context: &AttestedContext,
+) -> AttestedResult {
+    let contract = request.contract();
     let lineage = require_consent(tx, contract, context.now())?;
     let now = context.instant(terms::time(tx, contract, context.now())?);
     let question = QuestionRecord::require(tx, contract, id)?;
     require_open(id, &question, &now)?;
     let clock = LeaseClock::new(&now, context.time_as_primary());
-    let lease = leases::fence(tx, (&request, id), &question, &data, clock)?;
+    let lease = leases::fence(tx, (request, id), &question, data, clock)?;
     let is_first = question.state == QuestionState::Asked;
     if is_first {
         check_allowed(tx, &lineage, &question, &now)?;
     }
     require_data_consent(tx, contract, id)?;
-    require_open_to(tx, &request, &question, context)?;
+    require_open_to(tx, request, &question, context)?;
     let attempt = lease.as_ref().map(|lease| lease.attempt);
     if let Some(lease) = lease {
-        leases::count_execution(tx, &request, id, context, lease)?;
+        leases::count_execution(tx, request, id, context, lease)?;
     }
     seating::require_full_group(tx, (contract, id), &question, attempt)?;
     if !is_first {
@@ -405,7 +430,7 @@ pub fn begin(
         jobs::inputs::require_approved_versions(tx, contract, &job)?;
     }
     question.to_begun(now.date).write(tx, contract, id);
-    charges::begin_question(tx, &request, context, question.run(id))
+    charges::begin_question(tx, request, context, question.run(id))
 }
 
 /// `POST /app/contracts/{contractId}/questions/{questionId}/fail`: records why a clean room cannot start a question, as

@@ -204,7 +204,10 @@ pub fn get_result(
         let private = PrivateRecord::read(tx, contract, id)?;
         // Withhold the description of an answer while consent to its data is withdrawn. The description contains the
         // answer's digest, from which a reader could recover a short answer by brute force.
-        if question_consent::require_data_consent(tx, contract, id).is_ok() {
+        if question_consent::require_data_consent(tx, contract, id).is_ok()
+            && !retention::is_description_withheld(tx, contract, &record, context.now())?
+        {
+            crate::countersigning::hold::require_signed_result(tx, contract, id)?;
             result.description = Some(private.description);
             result.salt = Some(private.salt);
         }

@@ -15,6 +15,7 @@ use serde_json::Value;
 use crate::{
     attested::{AttestedContext, AttestedResult, ReleasedItem, authorise_or_verify, report_consent},
     authorisation::{Principal, PrincipalKind, authorise, authorise_write, require_active_member},
+    countersigning,
     drafts::USER_DOCUMENT,
     option_status::{self, EXECUTION, NOT_ACCEPTED, OptionStatus, StatusMap, StatusTable},
     principal::stored_approvers,
@@ -112,7 +113,12 @@ fn set_contract_status(tx: &mut Tx, caller: &Caller, input: &Input, enabled: boo
         signed_consent::record_withdrawal(tx, caller, input, ConsentItem::Execution, ConsentAction::Disable);
     }
     option_status::set_execution_consent(tx, contract, caller.principal(), enabled)?;
-    Ok(Output::empty())
+    let link = if enabled {
+        None
+    } else {
+        countersigning::note_withdrawal(tx, caller, contract, &ConsentItem::Execution)?
+    };
+    Ok(countersigning::consent_response(link))
 }
 
 /// Checks a request to give consent against the caller's withdrawals of `grants`, and records its signature. Each grant
@@ -411,6 +417,11 @@ fn set_document_status(tx: &mut Tx, caller: &Caller, input: &Input, enabled: boo
         document_id: document.to_owned(),
         option: option.to_owned(),
     };
+    let link = if enabled {
+        None
+    } else {
+        countersigning::note_withdrawal(tx, caller, contract_of(&accepted), &item)?
+    };
     if enabled {
         let what = format!("You withdrew your consent to document {document}");
         if !admit_consent(tx, caller, input, item, [(grant, what)])? {
@@ -424,7 +435,7 @@ fn set_document_status(tx: &mut Tx, caller: &Caller, input: &Input, enabled: boo
     let mut statuses = StatusMap::read(tx, &OPTION_STATUS, &key)?;
     statuses.set(principal, enabled);
     statuses.write(tx, &OPTION_STATUS, &key);
-    Ok(Output::empty())
+    Ok(countersigning::consent_response(link))
 }
 
 /// Returns the table key for a document option's status map. Option names contain no underscore, so the last underscore

@@ -54,6 +54,9 @@ pub fn put_text(
     let id = input.param("contractId");
     CONTRACT.check_changeable(tx, id)?;
     let deposit = DepositRequest::read(tx, &input, &["data"])?;
+    if deposit.countersigner.is_some() {
+        return Err(records::invalid("countersigner applies only to secrets.").into());
+    }
     if deposit.conditions.policy.is_some() {
         let message = "conditions.policy applies only to secrets. A sealed text's parties vote on every policy.";
         return Err(records::invalid(message).into());

@@ -30,6 +30,7 @@ use crate::{
         is_clean_room, matching::DelegateName, release,
     },
     authorisation::{authorise, authorise_write},
+    countersigning,
     deposit_request::{ConditionalDeposit, DepositRequest, check_custody},
     drafts,
     format_level::has_level_2,
@@ -65,6 +66,9 @@ pub struct SecretReference {
     /// Present if trusted hosts, which have no TEE, may also receive the secret.
     #[serde(skip_serializing_if = "Option::is_none")]
     allow_trusted_host: Option<bool>,
+    /// After a countersigner's deletion, the link that its key must sign before the deletion holds in every copy.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    link: Option<protocol::countersigning::Position>,
 }
 
 impl SecretReference {
@@ -76,6 +80,7 @@ impl SecretReference {
         Self {
             secret_id,
             allow_trusted_host: allows_trusted_host.then_some(true),
+            link: None,
         }
     }
 }
@@ -151,6 +156,9 @@ pub fn put_secret(
     };
     let name = input.param("secretName");
     let signed = deposit.signature(tx, caller, &input, ConsentItem::Secret { name: name.to_owned() })?;
+    if let Some(nomination) = &deposit.countersigner {
+        countersigning::nominate(tx, caller, contract, nomination, context)?;
+    }
     let DepositRequest { body, conditions, .. } = deposit;
     let if_absent = body.get("valueIfAbsent");
     let value = value(if_absent.or(body.get("value")))?;
@@ -508,7 +516,10 @@ pub fn delete_secret(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Outp
             is_found = true;
         }
     }
-    if !is_found {
+    let item = ConsentItem::Secret { name: name.to_owned() };
+    let link = countersigning::note_withdrawal(tx, caller, contract, &item)?;
+    // A countersigner repeats a deletion until its key has signed it.
+    if !is_found && (link.is_none() || !is_deleted(tx, contract, &id)?) {
         return Err(not_found(&id));
     }
     // Record the deletion as a withdrawal under the replaced contracts too. Otherwise a delayed request could store the
@@ -516,12 +527,14 @@ pub fn delete_secret(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Outp
     for contract in &lineage {
         Grant::Secret { contract, id: &id }.record_withdrawal(tx);
     }
-    let item = ConsentItem::Secret { name: name.to_owned() };
     signed_consent::record_withdrawal(tx, caller, input, item, ConsentAction::Delete);
     let by = caller.principal();
     let record = json!({ "secretId": id, "id": by.id, "idType": by.kind.name() });
     tx.put(DELETED_SECRETS, contract.to_owned(), to_js_text(&record));
-    Output::from_body(&SecretReference::new(id))
+    Output::from_body(&SecretReference {
+        link,
+        ..SecretReference::new(id)
+    })
 }
 
 /// Returns the IDs of a contract's own secrets, excluding secrets inherited from replaced contracts.

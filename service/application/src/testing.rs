@@ -217,7 +217,7 @@ impl CleanRoom {
 
     /// Like [`Self::unwrap_response`], but returns the raw bytes.
     pub(crate) fn unwrap_bytes(&self, outcome: AttestedOutput) -> Vec<u8> {
-        let Body::Json(text) = outcome.into_parts().1.unwrap().finish(RELEASED_IN).unwrap() else {
+        let Body::Json(text) = outcome.into_parts().unwrap().1.unwrap().finish(RELEASED_IN).unwrap() else {
             panic!("no JSON")
         };
         let body: Value = serde_json::from_str(&text).unwrap();

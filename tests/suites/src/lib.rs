@@ -25,6 +25,7 @@ pub mod secrets;
 mod servers;
 mod session;
 mod settings;
+pub mod study;
 mod tokens;
 mod tools;
 mod world;

@@ -9,6 +9,7 @@ use serde_json::json;
 use suites::secrets::LedgerSecrets;
 use suites::{Consortium, KeyFolder, Node, Result, Settings, cgs, chunks, copy_directory, open_service, scratch};
 
+mod countersigning;
 mod witnessed;
 
 const WRITES: usize = 40;

@@ -11,6 +11,7 @@ use toolkit::{
 use crate::{
     commands::user_document,
     context::{Context, Session},
+    support::countersigning,
 };
 
 /// What continues after consent to a contract is withdrawn.
@@ -28,11 +29,6 @@ const DOCUMENT_WITHDRAWAL_LIMITS: &str = "note: clean rooms keep the keys and da
     and cloud sessions that were already issued remain valid until they expire; to end that access sooner, revoke it \
     with the cloud provider";
 
-/// What can undo any withdrawal.
-pub(super) const COPY_LIMITS: &str = "note: a host that controls most nodes can keep a hidden copy of the service, which \
-    ignores this withdrawal. If you also use cgs or an agent on another machine, repeat this command there, or that \
-    machine could confirm a restart that undoes the withdrawal";
-
 /// Subcommands.
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum ConsentCommand {
@@ -44,7 +40,8 @@ pub(crate) enum ConsentCommand {
     /// sooner, revoke it with the cloud provider.
     ///
     /// If the service is unreachable or its restart is unconfirmed, the command fails, but your profile
-    /// keeps the withdrawal and sends it again. `cgs status` shows it as pending until it is final.
+    /// keeps the withdrawal and sends it again. `cgs status` shows it as pending until it is final. In the
+    /// profile that countersigns the contract, the withdrawal holds at once, and the command succeeds.
     ///
     ///   cgs consent withdraw trial
     #[command(verbatim_doc_comment)]
@@ -74,15 +71,20 @@ pub(crate) struct ContractArgs {
     document: Option<String>,
 }
 
+impl ContractArgs {
+    fn withdrawal(&self) -> AccessWithdrawal {
+        match &self.document {
+            Some(document) => AccessWithdrawal::document(&self.contract, document, "execution"),
+            None => AccessWithdrawal::contract(&self.contract),
+        }
+    }
+}
+
 pub(crate) async fn run(verb: &ConsentCommand, context: &Context) -> Result {
     match verb {
         ConsentCommand::Withdraw(one) => {
-            let withdrawal = match &one.document {
-                Some(document) => AccessWithdrawal::document(&one.contract, document, "execution"),
-                None => AccessWithdrawal::contract(&one.contract),
-            };
             let work = async |session: &Session| set(one, Switch::Disabled, session, context).await;
-            context.withdrawing(&[withdrawal], work).await
+            context.withdrawing(&[one.withdrawal()], work).await
         }
         ConsentCommand::Give(one) => {
             context
@@ -130,7 +132,7 @@ async fn set(one: &ContractArgs, to: Switch, session: &Session, context: &Contex
             Some(_) => DOCUMENT_WITHDRAWAL_LIMITS,
             None => WITHDRAWAL_LIMITS,
         });
-        context.note(COPY_LIMITS);
+        countersigning::note_copies(&[one.withdrawal()], session, context);
     }
     Ok(())
 }

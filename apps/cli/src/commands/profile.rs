@@ -106,7 +106,14 @@ fn remove(name: &str, context: &Context) -> Result {
     let profiles = context.profiles()?;
     let keys = profiles.load(name).ok().and_then(|profile| profile.member_key_file);
     let pending = profiles.pending_withdrawals(name).unwrap_or_default();
+    let countersigned = profiles.countersigned_contracts(name).unwrap_or_default();
     profiles.remove(name)?;
+    if !countersigned.is_empty() {
+        context.note(format!(
+            "warning: this profile countersigned {}, under which nothing more can be disclosed",
+            toolkit::output::one_line(&countersigned.join(", "))
+        ));
+    }
     for withdrawal in pending {
         context.note(format!(
             "warning: your {withdrawal} was pending, so repeat it with another profile"

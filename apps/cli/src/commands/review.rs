@@ -23,7 +23,7 @@ use workflows::{
 use crate::{
     commands::result::lookup,
     context::{Context, Results, Session},
-    support::{gate::AcceptArgs, next_steps::review_command},
+    support::{countersigning, gate::AcceptArgs, next_steps::review_command},
 };
 use decision::{Decision, Verdict};
 use result::ResultFiles;
@@ -33,14 +33,15 @@ use upgrade::UpgradeArgs;
 ///
 /// Shows each new member, contract, policy, query, job, result and upgrade that waits for your decision,
 /// with what it changes. On a terminal, it then asks you to approve, reject or decide later.
-/// Each decision gets its own signature.
+/// Each decision gets its own signature. If you provided data with --countersign, the command first
+/// countersigns whatever waits for this profile.
 ///
 ///   cgs review
 ///   cgs review study
 ///   cgs review study spend
 ///   cgs review --image node.guest.json   # an upgrade to this image
 ///
-/// Without a terminal, it signs nothing, and prints each item's digest. A script approves one item by
+/// Without a terminal, it decides nothing, and prints each item's digest. A script approves one item by
 /// naming that digest, so that it signs exactly what was checked:
 ///
 ///   cgs review study --output json
@@ -92,6 +93,9 @@ struct Review<'a> {
 pub(crate) async fn run(args: &ReviewArgs, context: &Context) -> Result {
     context
         .online(async |session| {
+            if let Err(why) = Box::pin(countersigning::sign_waiting(session, context)).await {
+                context.note(format!("warning: could not countersign: {why}"));
+            }
             let review = Review::new(args, Results::Printed, session, context);
             let reviewed = match args.verdict() {
                 Some(verdict) => vec![Box::pin(review.decide_one(verdict)).await?],

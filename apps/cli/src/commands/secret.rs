@@ -272,7 +272,7 @@ async fn delete(contract: &str, name: &str, session: &Session, context: &Context
     context.show(&json!({ "secretId": id, "deleted": true }), || {
         format!("deleted the secret {id} from {contract}; this service has stopped releasing it to clean rooms")
     })?;
-    context.note(super::consent::COPY_LIMITS);
+    crate::support::countersigning::note_copies(&[AccessWithdrawal::secret(contract, name)], session, context);
     Ok(())
 }
 

@@ -16,6 +16,7 @@ use crate::{
     commands::inbox,
     context::{Context, Session},
     support::{
+        countersigning,
         next_steps::{self, Suggestion},
         restart,
     },
@@ -43,7 +44,17 @@ pub(crate) async fn run(args: &StatusArgs, context: &Context) -> Result {
     context
         .online(async |session| {
             if let Some(contract) = &args.contract {
-                return next_steps::show_checklist(contract, session, context).await;
+                let showing = next_steps::show_checklist(contract, session, context);
+                let (shown, chains) = tokio::join!(Box::pin(showing), session.countersigners());
+                let mut chains = chains.unwrap_or_default();
+                chains.retain(|chain| chain.awaited().next().is_some() && chain.contracts().any(|id| id == contract));
+                if !chains.is_empty() {
+                    let people = MemberDirectory::new(session.members().await?);
+                    for line in countersigning::describe_waiting(&chains, &people, session) {
+                        context.remark(&line);
+                    }
+                }
+                return shown;
             }
             let service = &session.service;
             let reading = async {
@@ -53,10 +64,11 @@ pub(crate) async fn run(args: &StatusArgs, context: &Context) -> Result {
                     Box::pin(inbox::read(session)),
                     service.resume_status(),
                     Box::pin(ClusterStatus::read(service, Duration::ZERO)),
-                    Box::pin(next_steps::agenda(session, context))
+                    Box::pin(next_steps::agenda(session, context)),
+                    Box::pin(service.countersigners())
                 )
             };
-            let (network, members, inbox, resume, nodes, agenda) = with_shared_reads(reading).await;
+            let (network, members, inbox, resume, nodes, agenda, chains) = with_shared_reads(reading).await;
             let inbox = match inbox {
                 // Show an empty inbox instead of failing if the caller has no member key, because an anonymous caller
                 // has no inbox.
@@ -75,10 +87,14 @@ pub(crate) async fn run(args: &StatusArgs, context: &Context) -> Result {
                 inbox,
                 agenda,
                 resume,
+                chains: chains.unwrap_or_default(),
                 is_strict: session.is_strict()?,
                 withdrawals: context.profiles()?.pending_withdrawals(&session.profile)?,
             };
             context.show(&status.value(context), || status.text(context))?;
+            for line in countersigning::describe_waiting(&status.chains, &status.people, session) {
+                context.remark(&line);
+            }
             for fault in status.nodes.faults() {
                 context.remark(&fault);
             }
@@ -102,6 +118,8 @@ struct Status<'a> {
     agenda: Agenda,
     /// Status of the members' confirmation of the last restart.
     resume: Option<resume::Status>,
+    /// The contracts that have countersigners.
+    chains: Vec<client::countersigning::ChainStatus>,
     /// Whether the profile is strict.
     is_strict: bool,
     /// The profile's pending withdrawals.
@@ -122,7 +140,8 @@ impl Status<'_> {
     /// Returns whether it is certain that nobody needs to act.
     fn is_settled(&self) -> bool {
         let is_running = self.network.service_status == "Open" && self.awaited().is_empty();
-        is_running && self.withdrawals.is_empty() && self.agenda.is_settled(&self.inbox)
+        let is_signed = self.chains.iter().all(|chain| chain.awaited().next().is_none());
+        is_running && is_signed && self.withdrawals.is_empty() && self.agenda.is_settled(&self.inbox)
     }
 
     /// Briefly describes the caller's identity, status and roles.
@@ -170,6 +189,9 @@ impl Status<'_> {
             "tasks": self.agenda.tasks.iter().map(suggest).collect::<Vec<_>>(),
             "settled": self.is_settled(),
             "pendingWithdrawals": self.withdrawals,
+            "awaitedCountersignatures": self.chains.iter().flat_map(|chain| {
+                chain.awaited().map(|member| json!({ "contractId": chain.latest_contract(), "memberId": member }))
+            }).collect::<Vec<_>>(),
             "warnings": self.warnings(),
         })
     }

@@ -17,7 +17,7 @@ mod version;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use client::{ClientError, Precondition, with_precondition};
+use client::{ClientError, Precondition, countersigning::with_countersigning, with_precondition};
 use crypto::{
     age::{Identity, Recipient},
     dataset::{DataLabel, GrantedFiles, InputVersion},
@@ -61,6 +61,8 @@ pub struct Request<'a> {
     pub job_outputs: Option<bool>,
     /// Whether to replace a secret of this name whatever it is, and to upload every part again.
     pub is_replacing: bool,
+    /// Whether to disclose nothing under the contract, from now on, without this profile's countersignature.
+    pub is_countersigned: bool,
     /// The ledger position at which the owner saw the grant and the consent. A later withdrawal makes the service refuse
     /// this version, however long the import and the upload take.
     pub read_at: Precondition,
@@ -137,6 +139,8 @@ pub fn provide<'a>(
         checks::check_choices(&next.services, is_custody_chosen, may_exclude_hosts, contract, owner).await?;
         if let (Content::Table(table), Some(publication)) = (&content, &publication)
             && table.keeps_key
+            // Older copies of the service would release the old key without a countersignature.
+            && !request.is_countersigned
             && !publication.is_pending()
         {
             next.kept_key = next.reusable_key(&journal).await?;
@@ -290,7 +294,8 @@ impl<'a> NextVersion<'a> {
                 None => None,
             };
             if self.kept_key.is_none() {
-                with_precondition(Some(self.request.read_at), self.services.store(data, self.owner)).await?;
+                let storing = with_precondition(Some(self.request.read_at), self.services.store(data, self.owner));
+                with_countersigning(self.request.is_countersigned, storing).await?;
             }
             Ok(proposal)
         };

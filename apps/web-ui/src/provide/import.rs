@@ -98,6 +98,8 @@ struct ImportPage<'a> {
     /// URL of this page.
     here: String,
     file: &'a str,
+    /// The result of [`PendingUpload::intent_suffix`].
+    countersigning: &'static str,
     fields: &'a ImportFields,
     host: &'a HostPermission,
     risks: Safe<String>,
@@ -121,8 +123,9 @@ impl ApprovalPage for ImportPage<'_> {
             ""
         };
         let wants = format!(
-            "provide the table {name} to {contract}{sharing}{}",
-            self.host.intent_suffix()
+            "provide the table {name} to {contract}{sharing}{}{}",
+            self.host.intent_suffix(),
+            self.countersigning
         );
         let action =
             |found: &Findings| FormAction::new(format!("{}/provide-table", self.here), &wants).with_digest(&found.seen);
@@ -211,6 +214,7 @@ impl<'a> ImportDraft<'a> {
             back: page_url(contract),
             here: url(contract, &self.file.id),
             file: &self.file.name,
+            countersigning: self.file.intent_suffix(),
             fields: &self.fields,
             host: &self.host,
             risks: deposit_notice(self.visit, contract).await?,

@@ -55,6 +55,8 @@ struct DescribePage<'a> {
     /// URL of this page.
     here: String,
     file: &'a str,
+    /// The result of [`PendingUpload::intent_suffix`].
+    countersigning: &'static str,
     rows: String,
     fields: &'a TableFields,
     budgets: &'a [Budget],
@@ -85,11 +87,12 @@ impl ApprovalPage for DescribePage<'_> {
             return Vec::new();
         };
         let wants = format!(
-            "publish the table {} in {}{}{}",
+            "publish the table {} in {}{}{}{}",
             self.fields.name,
             self.contract,
             self.destination.intent_suffix(),
-            self.host.intent_suffix()
+            self.host.intent_suffix(),
+            self.countersigning
         );
         vec![FormAction::new(format!("{}/describe", self.here), &wants).with_digest(&sheet.seen)]
     }
@@ -288,6 +291,7 @@ impl<'a> DescriptionDraft<'a> {
                 here: new_table_url(self.contract, &self.file.id),
                 address: workflows::TextKind::Contract.address(self.contract),
                 file: &self.file.name,
+                countersigning: self.file.intent_suffix(),
                 rows: count(usize::try_from(self.guess.rows).unwrap_or(usize::MAX)),
                 fields: &self.fields,
                 budgets: &self.budgets,
@@ -388,6 +392,7 @@ pub(super) async fn sign_for(
         name: &name,
         destination: &described.destination,
         allows_trusted_host: described.host.is_allowed,
+        is_countersigned: described.file.is_countersigned,
         read_at,
     };
     if let Err(why) = version.sign(checked, &visit).await {
@@ -425,6 +430,7 @@ mod tests {
         let table = fields.table("ada").unwrap();
         let report = tabular::convert(&table, file.as_bytes(), io::sink()).unwrap();
         let page = DescribePage {
+            countersigning: "",
             frame: PageLayout::bare(""),
             contract: "trial",
             address: String::new(),

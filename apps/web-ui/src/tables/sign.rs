@@ -34,6 +34,7 @@ pub(super) struct NewVersion<'a> {
     /// The destination that the page showed, even if the setting has changed since.
     pub(super) destination: &'a Destination,
     pub(super) allows_trusted_host: bool,
+    pub(super) is_countersigned: bool,
     pub(super) read_at: Precondition,
 }
 
@@ -58,6 +59,7 @@ impl NewVersion<'_> {
             },
             job_outputs: None,
             is_replacing: false,
+            is_countersigned: self.is_countersigned,
             read_at: self.read_at,
         };
         let explain = move |why| match why {

@@ -109,15 +109,17 @@ async fn use_file(
     table.gives_consent = crate::user::current_user().is_none();
     let report = table.report.clone();
     crate::user::describe_signature(&format!(
-        "replace the file of the table {name} in {contract}{}{}",
+        "replace the file of the table {name} in {contract}{}{}{}",
         destination.intent_suffix(),
-        host.intent_suffix()
+        host.intent_suffix(),
+        file.intent_suffix()
     ));
     let new = NewVersion {
         contract,
         name,
         destination: &destination,
         allows_trusted_host: host.is_allowed,
+        is_countersigned: file.is_countersigned,
         read_at: read_at.unwrap_or(found.1),
     };
     let failure = new.sign(table, visit).await.err();

@@ -33,9 +33,30 @@ pub(super) struct DepositRequest<'a> {
 impl Service {
     /// Sends a deposit, and returns the response whatever its status.
     pub(super) async fn send_deposit(&self, deposit: DepositRequest<'_>) -> Result<Answer> {
-        let mut conditions = self.deposit_conditions(&deposit).await?;
+        let conditions = self.deposit_conditions(&deposit).await?;
+        let nomination = match deposit.item {
+            ConsentItem::SealedText => None,
+            _ => Box::pin(self.prepare_nomination(deposit.contract)).await?,
+        };
+        let countersigner = nomination.as_ref().map(|nomination| nomination.request.as_str());
+        let answer = self.retry_deposit(&deposit, conditions, countersigner).await?;
+        match nomination {
+            Some(nomination) if (400..500).contains(&answer.status) => nomination.withdraw()?,
+            // The first checkpoint settles which copy the profile follows. Otherwise, its agent signs it.
+            Some(_) => drop(Box::pin(self.countersign(None)).await),
+            None => {}
+        }
+        Ok(answer)
+    }
+
+    async fn retry_deposit(
+        &self,
+        deposit: &DepositRequest<'_>,
+        mut conditions: DepositConditions,
+        countersigner: Option<&str>,
+    ) -> Result<Answer> {
         for _ in 1..MAX_ATTEMPTS {
-            let answer = self.attempt_deposit(&deposit, &conditions).await?;
+            let answer = self.attempt_deposit(deposit, &conditions, countersigner).await?;
             if !matches!(answer.status, 412 | 503) {
                 return Ok(answer);
             }
@@ -45,13 +66,13 @@ impl Service {
                 _ => return Ok(answer),
             }
             // Keep the first policy, so that an acceptance of that policy cannot pass for a later one.
-            let next = self.deposit_conditions(&deposit).await?;
+            let next = self.deposit_conditions(deposit).await?;
             conditions = DepositConditions {
                 custody: next.custody.or(conditions.custody),
                 policy: conditions.policy.or(next.policy),
             };
         }
-        self.attempt_deposit(&deposit, &conditions).await
+        self.attempt_deposit(deposit, &conditions, countersigner).await
     }
 
     /// Runs the gate.
@@ -74,10 +95,15 @@ impl Service {
         })
     }
 
-    async fn attempt_deposit(&self, deposit: &DepositRequest<'_>, conditions: &DepositConditions) -> Result<Answer> {
+    async fn attempt_deposit(
+        &self,
+        deposit: &DepositRequest<'_>,
+        conditions: &DepositConditions,
+        countersigner: Option<&str>,
+    ) -> Result<Answer> {
         let mut body = deposit.body.clone();
         // Without a custody head, the service may have nodes that know only the ordinary body.
-        if conditions.custody.is_some() {
+        if conditions.custody.is_some() || countersigner.is_some() {
             let action = ConsentAction::Deposit {
                 conditions: conditions.clone(),
                 allow_trusted_host: body.get("allowTrustedHost") == Some(&Value::Bool(true)),
@@ -89,6 +115,7 @@ impl Service {
                 ("conditions".into(), json!(conditions)),
             ]);
             add_some(&mut body, "request", signed);
+            add_some(&mut body, "countersigner", countersigner);
         }
         let connection = self.connection();
         let body = Body::Json(body.into());

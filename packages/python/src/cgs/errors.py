@@ -9,6 +9,7 @@ ADVICE = {
     "AgentTokenMissing": "Pass the agent's token to `Member`.",
     "AgentUnreachable": "Start a member agent with `cgs agent serve --profile NAME`.",
     "ApiPathPrefixMissing": "Start the sidecar with --contract, or pass the contract name to `CleanRoom`.",
+    "AwaitingOwner": "An owner must countersign. To see which owner, run `cgs status`.",
     "BudgetExhausted": "The parties can increase the budget with `cgs contract extend`.",
     "CANotEnabled": "The members must vote to enable a certificate authority. Run `cgs ca enable`.",
     "ContractAlreadyExists": "Fetch and update the existing draft, or choose a different name.",
@@ -99,6 +100,7 @@ TRANSPORT_FAULTS = frozenset({"AnswerInvalid", "ServiceAnswerInvalid", "NonceUnk
 # The same codes are in `packages/typescript/src/questions.ts`.
 SERVICE_CHANGES = frozenset(
     {
+        "AwaitingOwner",
         "FrontendNotOpen",
         "NodeRetired",
         "RecoveryNotConfirmed",
@@ -110,7 +112,10 @@ SERVICE_CHANGES = frozenset(
         "ServiceRolledBack",
     }
 )
-"""The codes of a restart, handover or recovery. Waiting is safe, because the sidecar decides which service to trust."""
+"""The codes of a restart, handover, recovery or missing countersignature.
+
+Waiting is safe, because the sidecar decides which service to trust.
+"""
 
 
 def is_outage(why: CgsError) -> bool:

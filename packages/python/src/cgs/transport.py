@@ -45,9 +45,10 @@ TRANSACTION = "x-ms-ccf-transaction-id"
 HEADER_VALUE = re.compile(r"[\t -~\x80-\xff]*")
 # A later request may succeed.
 TRANSIENT = frozenset({"EventsNotLoaded", "ServiceNotReady", "ServiceUnreachable"})
-# Nothing was done.
+# Nothing was done, or nothing that a repeated request would do again.
 UNDONE = frozenset(
     {
+        "AwaitingOwner",
         "EvidenceMissing",
         "NodeBehind",
         "NotReady",

@@ -18,6 +18,7 @@ use super::{
     request::{AdmittedRequest, ResponseKey},
 };
 use crate::{
+    countersigning::hold::{Hold, Validity},
     evidence::{self, EvidenceQueue},
     groups,
     idempotency::LAST_REPORTS,
@@ -36,6 +37,10 @@ pub use history::{HISTORY, ListedRelease};
 /// extra ledger records.
 const REPORT_SLOTS: u8 = 64;
 
+/// The kinds of item that countersigning treats specially.
+pub(crate) const RESULT_KEY: &str = "result-key";
+pub(crate) const CERTIFICATE: &str = "certificate";
+
 /// The output of an attested handler.
 ///
 /// Only this module can create an output that contains a key release. An [`Output`] converts into an output without
@@ -45,6 +50,8 @@ pub struct AttestedOutput<T = UntypedBody> {
     output: Output<T>,
     record: Option<ReleaseRecord>,
     release: Option<PendingRelease>,
+    /// The response to send instead, once the transaction is committed, because the owners have yet to countersign it.
+    withheld: Option<ApiError>,
 }
 
 pub type AttestedResult<T = UntypedBody> = Result<AttestedOutput<T>, HandlerError>;
@@ -76,6 +83,24 @@ pub(crate) struct ReleasedItem<'a> {
     pub(crate) content: &'a str,
 }
 
+impl ReleasedItem<'_> {
+    /// Returns what determines the released data. A certificate's ID is a random serial number.
+    pub(crate) fn identity(&self) -> Value {
+        let id = Some(self.id).filter(|_| self.kind != CERTIFICATE);
+        json!([self.kind, id, self.statements, self.content])
+    }
+
+    /// The service dates certificates, and the tokens for an owner's services, which it records as `access`.
+    fn validity(&self) -> Validity {
+        let has_owner_tokens = self.statements.iter().any(|(name, _)| *name == "access");
+        if self.kind == CERTIFICATE || has_owner_tokens {
+            Validity::FromDelivery
+        } else {
+            Validity::Fixed
+        }
+    }
+}
+
 /// A deferred function that produces the bytes to release, given the transaction that recorded the release.
 type PayloadFn = Box<dyn FnOnce(TxId) -> Result<Zeroizing<Vec<u8>>> + Send>;
 
@@ -101,9 +126,20 @@ impl<T> AttestedOutput<T> {
     }
 
     /// Splits the output into the response and the key release to finish after the commit.
-    #[must_use]
-    pub fn into_parts(self) -> (Output<T>, Option<PendingRelease>) {
-        (self.output, self.release)
+    ///
+    /// # Errors
+    /// 503 `AwaitingOwner` if the response is withheld. The transaction must still be committed.
+    pub fn into_parts(self) -> Result<(Output<T>, Option<PendingRelease>)> {
+        self.withheld.map_or(Ok((self.output, self.release)), Err)
+    }
+
+    /// Replaces the response with `why`.
+    pub(crate) fn withheld(self, why: ApiError) -> Self {
+        Self {
+            release: None,
+            withheld: Some(why),
+            ..self
+        }
     }
 
     /// Erases the type of the response body.
@@ -113,6 +149,7 @@ impl<T> AttestedOutput<T> {
             output: self.output.untyped(),
             record: self.record,
             release: self.release,
+            withheld: self.withheld,
         }
     }
 }
@@ -123,6 +160,7 @@ impl<T> From<Output<T>> for AttestedOutput<T> {
             output,
             record: None,
             release: None,
+            withheld: None,
         }
     }
 }
@@ -269,14 +307,39 @@ pub(crate) fn release_with_transaction(
     make: impl FnOnce(TxId) -> Result<Zeroizing<Vec<u8>>> + Send + 'static,
 ) -> AttestedResult {
     let lineage = require_consent(tx, request.contract(), context.now())?;
+    // A result's key reveals nothing to the clean room, and the result itself waits for the countersigners.
+    let hold = match item.kind {
+        RESULT_KEY => Hold::Free,
+        _ => Hold::take(tx, context, request, &item.identity(), item.validity())?,
+    };
+    let hold = match hold {
+        Hold::Free => None,
+        Hold::New(hold) => Some(hold),
+        Hold::Renewed(why) => return Ok(AttestedOutput::from(Output::empty()).withheld(why)),
+        Hold::Signed { recorded, .. } => {
+            return Ok(AttestedOutput {
+                release: Some(PendingRelease::new(
+                    context,
+                    request,
+                    Box::new(move |_| make(recorded)),
+                )?),
+                ..Output::empty().into()
+            });
+        }
+    };
     let release = PendingRelease::new(context, request, Box::new(make))?;
     let record = count(tx, context, request, &lineage, item)?;
     let mut output = Output::empty();
     output.claims_digest = record.write(tx, context, EvidenceQueue::Releases)?;
-    Ok(AttestedOutput {
+    let released = AttestedOutput {
         output,
         record: Some(record),
         release: Some(release),
+        withheld: None,
+    };
+    Ok(match hold {
+        Some(hold) => released.withheld(hold.withhold(tx, context, item.id)?),
+        None => released,
     })
 }
 
@@ -353,6 +416,7 @@ pub(crate) fn release_result(
             recipient: ResponseKey::CleanRoom(recipient_key),
             content_key,
         }),
+        withheld: None,
     })
 }
 
@@ -378,6 +442,7 @@ pub(crate) fn release_public(
         output: Output::empty(),
         record: None,
         release: Some(release),
+        withheld: None,
     })
 }
 
@@ -411,6 +476,7 @@ pub(crate) fn report_consent<T>(
         output,
         record: Some(record),
         release: None,
+        withheld: None,
     })
 }
 
@@ -432,6 +498,7 @@ pub(crate) fn record_charge(
         output,
         record: Some(record),
         release: None,
+        withheld: None,
     })
 }
 

@@ -29,7 +29,7 @@ fn put_by(clean_room: &CleanRoom, tx: &mut Tx, of: &str, id: &str, data: &Value)
     run_attested(tx, |tx, context| {
         put_delegate(tx, &Caller::anonymous(), (&input).into(), context)
     })
-    .map(|outcome| outcome.into_parts().0)
+    .map(|outcome| outcome.into_parts().unwrap().0)
 }
 
 fn get(tx: &mut Tx, of: &str, id: &str) -> Value {

@@ -29,7 +29,7 @@ fn event(data: &str, timestamp: &Value) -> Value {
 fn put(tx: &mut Tx, caller: &Caller, query: &str, body: &Value) -> Result<Output> {
     let input = request(query, &body.to_string());
     run_attested(tx, |tx, context| put_event(tx, caller, (&input).into(), context))
-        .map(|outcome| outcome.into_parts().0)
+        .map(|outcome| outcome.into_parts().unwrap().0)
 }
 
 /// Posts an event with the request ID `id` at time `now`, and commits it. Returns the ID of the transaction that

@@ -220,6 +220,7 @@ fn resource_is_released_to_session_key_and_recorded() {
     );
     let Body::Json(jwe) = outcome
         .into_parts()
+        .unwrap()
         .1
         .unwrap()
         .finish(crate::testing::RELEASED_IN)

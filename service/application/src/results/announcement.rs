@@ -23,6 +23,7 @@ use crate::{
         release,
     },
     authorisation::Principal,
+    countersigning::hold,
     option_status::require_consent,
     question_record,
     records::{self, MEMBERS_CERTS, invalid, text},
@@ -79,7 +80,7 @@ pub fn announce(
     let released = Zeroizing::new([&new.key[..], &new.commitment].concat());
     let commitment = hex::encode(new.commitment);
     let item = ReleasedItem {
-        kind: "result-key",
+        kind: release::RESULT_KEY,
         id,
         statements: &[("commitment", commitment.as_str())],
         content: "",
@@ -145,6 +146,7 @@ impl NewResult {
         };
         private.write(tx, contract, id);
         record.write(tx, contract, id);
+        hold::withhold_result(tx, context, contract, id)?;
         let time = terms::time(tx, contract, context.now())?;
         RecordedStep::new((contract, id), Action::Announced, None, &record, time).write(tx);
         Ok(Self { key, commitment })

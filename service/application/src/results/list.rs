@@ -19,6 +19,7 @@ use super::{
 };
 use crate::{
     authorisation::{Principal, authorise},
+    countersigning::hold::result_obstacle,
     history::{encode_url_component, invalid_query_value},
     question_record::{QuestionRecord, index::QuestionIndex, is_asked},
     records::{self, TermsRecord, add_some},
@@ -81,7 +82,7 @@ pub fn list_results(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Outpu
     for id in ids {
         let record = ResultRecord::require(tx, contract, &id)?;
         let mut result = record.status(tx, (contract, &id), &terms);
-        if record.is_readable_by(&terms, &reader) {
+        if record.is_readable_by(&terms, &reader) && is_name_shown(tx, (contract, &id), &record, input.now)? {
             result.name = Description::name(&PrivateRecord::read(tx, contract, &id)?.description);
         }
         value.push(result);
@@ -138,7 +139,7 @@ pub(crate) fn awaiting(tx: &mut Tx, reader: &Principal, input: &Input) -> Result
                 ("id".to_owned(), id.as_str().into()),
                 ("contractId".to_owned(), contract.as_str().into()),
             ]);
-            if record.is_readable_by(&terms, reader) {
+            if record.is_readable_by(&terms, reader) && is_name_shown(tx, (&contract, &id), &record, input.now)? {
                 let name = Description::name(&PrivateRecord::read(tx, &contract, &id)?.description);
                 add_some(&mut item, "name", name);
             }
@@ -164,4 +165,10 @@ fn openable_from(tx: &mut Tx, (contract, id): (&str, &str), terms: &ResultTerms,
         tx.written(&table(contract), id.as_bytes())
     };
     written.map(|written| written.seqno)
+}
+
+/// A result's name comes from the clean room, so countersigning withholds it like the rest of the description.
+fn is_name_shown(tx: &mut Tx, (contract, id): (&str, &str), record: &ResultRecord, clock: u64) -> Result<bool> {
+    Ok(result_obstacle(tx, contract, id)?.is_none()
+        && !super::retention::is_description_withheld(tx, contract, record, clock)?)
 }

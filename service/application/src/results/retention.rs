@@ -6,6 +6,7 @@ use protocol::codes;
 
 use super::store;
 use crate::{
+    countersigning::hold,
     option_status::require_consent,
     question_record::QuestionRecord,
     result_record::{ResultRecord, ResultState},
@@ -16,6 +17,15 @@ use crate::{
 pub(super) fn is_retained(tx: &mut Tx, contract: &str, id: &str, result: &ResultRecord, clock: u64) -> bool {
     let is_deleted = QuestionRecord::written(tx, contract, id).is_some() && !store::has(tx, contract, id);
     !is_deleted && require_consent_to_open(tx, contract, result, clock).is_ok()
+}
+
+/// Returns whether a withdrawal withholds a result's description. The checkpoint for a countersigner's withdrawal also
+/// covers the results that were stored before it, which that owner has not let anybody see.
+///
+/// # Errors
+/// 500 if a record is invalid.
+pub(super) fn is_description_withheld(tx: &mut Tx, contract: &str, result: &ResultRecord, clock: u64) -> Result<bool> {
+    Ok(hold::is_countersigned(tx, contract)? && require_consent_to_open(tx, contract, result, clock).is_err())
 }
 
 /// Requires the consent that opening a result needs.

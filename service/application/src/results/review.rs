@@ -18,6 +18,7 @@ use super::{
 use crate::{
     attested::{AttestedContext, AttestedResult, release_result},
     authorisation::{Principal, authorise_write, require_active_member},
+    countersigning::hold::require_signed_result,
     option_status::require_consent,
     question_consent::require_data_consent,
     records::{self, invalid},
@@ -125,6 +126,7 @@ pub fn review(
 ) -> AttestedResult<SealedShare> {
     let review = Review::begin(tx, caller, &input, context)?;
     require_data_consent(tx, review.contract, review.id)?;
+    require_signed_result(tx, review.contract, review.id)?;
     let private = PrivateRecord::read(tx, review.contract, review.id)?;
     let sealed = private.key.as_ref().and_then(|key| key.sealed(&caller.id));
     let sealed = sealed.ok_or_else(|| {
@@ -213,6 +215,7 @@ fn decide(
     // A rejection releases nothing, so it is allowed even after consent to the data has been withdrawn.
     if verdict == Verdict::Approve {
         require_data_consent(tx, review.contract, review.id)?;
+        require_signed_result(tx, review.contract, review.id)?;
     }
     let mut private = PrivateRecord::read(tx, review.contract, review.id)?;
     if let Some(reason) = reason(&body)? {
@@ -366,6 +369,7 @@ pub fn open(
         return Err(not_approved(contract, id, &record, &terms, &reader).into());
     }
     require_data_consent(tx, contract, id)?;
+    require_signed_result(tx, contract, id)?;
     let key = public_key(&body)?;
     let private = PrivateRecord::read(tx, contract, id)?;
     let split = private

@@ -29,7 +29,7 @@ fn option_input(contract: &str, option: &str) -> Input {
 
 fn get_option(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output> {
     run_attested(tx, |tx, context| get_contract_option(tx, caller, input, context))
-        .map(|outcome| outcome.into_parts().0)
+        .map(|outcome| outcome.into_parts().unwrap().0)
 }
 
 fn document_status(tx: &mut Tx, option: &str) -> String {
@@ -284,7 +284,7 @@ fn document_option_input(contract: &str, document: &str, option: &str) -> Input 
 
 fn get_option_user_document(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output> {
     run_attested(tx, |tx, context| get_document_option(tx, caller, input, context))
-        .map(|outcome| outcome.into_parts().0)
+        .map(|outcome| outcome.into_parts().unwrap().0)
 }
 
 fn status_user_document(tx: &mut Tx) -> String {

@@ -1,6 +1,7 @@
 //! Endpoints that read node state: the `/node` endpoints, the endpoints shared by all three path prefixes, and some
 //! `/gov` and `/app` endpoints.
 
+mod countersigners;
 pub(crate) mod custody;
 mod files;
 pub(crate) mod handover;
@@ -30,6 +31,7 @@ use serde::Serialize;
 use serde_json::{Map, Value};
 
 pub(crate) use self::{
+    countersigners::{Chains, countersigners},
     files::{DOWNLOAD_LIMIT, DownloadLimiter, FileEndpoint, serve_file},
     ledger::{ReceiptFormat, history, query_ledger, read_archived, receipt},
     network::{config, consensus, network, node, node_primary, node_self, nodes, removable_nodes},

@@ -19,7 +19,7 @@ use evidence::{Certificates, IntelService};
 use handler::{ApiError, Output, Result};
 use kv::Tx;
 use limiter::{Limit, Limiter};
-use protocol::{codes, custody::Binding};
+use protocol::{codes, countersigning::CHECKPOINTS, custody::Binding};
 use replication::{PendingTransaction, SlotPurpose};
 use tokio::sync::{Semaphore, SemaphorePermit};
 
@@ -38,6 +38,9 @@ pub(crate) const ATTESTED_STEPS: Limit = Limit::slots("steps of attested request
 /// Maximum number of slow inputs that an attested handler may request while handling one request: verified evidence,
 /// two verified signed statements and generated keys.
 const MAX_DEPENDENCIES: usize = 5;
+
+/// How long a request waits for countersignatures before it is refused. A sidecar gives up on a node after ten seconds.
+const COUNTERSIGNATURE_WAIT: Duration = Duration::from_secs(5);
 
 /// Retry policy for attested requests. Concurrent key releases against the same budget conflict with each other. A
 /// request that has used up the usual number of attempts is therefore retried in an exclusive slot, where no other
@@ -156,21 +159,34 @@ impl AttestedExecutor {
 
     /// Runs the handler of an attested request until its transaction is committed. Whenever the handler needs a slow
     /// input, such as verified evidence or a generated key, the input is produced and the handler runs again. On
-    /// return, any key release record is durable, committed and signed.
+    /// return, any key release record is durable, committed and signed. A request that waits for a countersignature runs
+    /// again after each checkpoint.
     pub(crate) async fn run<F>(&self, handler: F) -> Result<TransactionOutput>
     where
         F: FnMut(&mut Tx, &mut AttestedContext) -> AttestedResult + Send,
     {
         let seed = crypto::random_bytes().map_err(ApiError::internal)?;
         let context = AttestedContext::new(now_millis(), seed, self.caches.clone()).with_uptime(uptime());
-        let request = AttestedDecision {
+        let mut request = AttestedDecision {
             shared: self,
             handler,
             context,
             dependencies: 0,
             is_rated: false,
         };
-        let ((mut output, release), tx_id) = self.executor.execute(RETRIES, request).await?;
+        let deadline = tokio::time::Instant::now() + COUNTERSIGNATURE_WAIT;
+        let ((mut output, release), tx_id) = loop {
+            let seen = self.executor.committed().state.tx_id().seqno;
+            let outcome = self.executor.execute(RETRIES, &mut request).await;
+            match outcome.and_then(|(parts, tx_id)| Ok((parts?, tx_id))) {
+                Err(why) if why.code == codes::AWAITING_OWNER => {
+                    if !self.executor.wait_for_change(CHECKPOINTS, seen, deadline).await {
+                        return Err(why);
+                    }
+                }
+                outcome => break outcome?,
+            }
+        };
         if let Some(release) = release {
             output.body = self.step(move || release.finish(tx_id)).await??;
         }
@@ -274,11 +290,14 @@ struct AttestedDecision<'a, F> {
     is_rated: bool,
 }
 
-impl<F> StateDecision for AttestedDecision<'_, F>
+/// A response and its key release, or the reason why they are withheld although the transaction is committed.
+type ResponseParts = Result<(Output, Option<PendingRelease>)>;
+
+impl<F> StateDecision for &mut AttestedDecision<'_, F>
 where
     F: FnMut(&mut Tx, &mut AttestedContext) -> AttestedResult + Send,
 {
-    type Value = (Output, Option<PendingRelease>);
+    type Value = ResponseParts;
 
     async fn decide(&mut self, base: &DecisionBase) -> Result<DecisionResult<Self::Value>> {
         let mut state = base.state.clone();
@@ -311,19 +330,18 @@ where
 }
 
 impl<F> AttestedDecision<'_, F> {
-    fn admit(&mut self, tx: Tx, outcome: AttestedOutput) -> Result<DecisionResult<(Output, Option<PendingRelease>)>> {
+    fn admit(&mut self, tx: Tx, outcome: AttestedOutput) -> Result<DecisionResult<ResponseParts>> {
         if let Some(record) = outcome.record().filter(|_| !self.is_rated) {
             self.shared.admit_release(record.contract(), record.evidence())?;
             self.is_rated = true;
         }
-        let (output, release) = outcome.into_parts();
+        let claims_digest = outcome.output().claims_digest;
         if tx.is_read_only() {
-            let seen = tx.base().tx_id();
-            return Ok(DecisionResult::Read((output, release), seen));
+            return Ok(DecisionResult::Read(outcome.into_parts(), tx.base().tx_id()));
         }
         Ok(DecisionResult::Write(
-            PendingTransaction::new(tx, output.claims_digest),
-            (output, release),
+            PendingTransaction::new(tx, claims_digest),
+            outcome.into_parts(),
         ))
     }
 }

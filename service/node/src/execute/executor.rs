@@ -146,6 +146,18 @@ impl Executor {
         self.replica.state()
     }
 
+    /// Waits until a transaction after `seqno` has changed `table` and is committed. Returns false at the deadline.
+    pub(crate) async fn wait_for_change(&self, table: &str, seqno: u64, deadline: tokio::time::Instant) -> bool {
+        let mut commits = self.replica.watch_committed();
+        let changed = async {
+            while self.committed().state.changed(table).seqno <= seqno {
+                commits.changed().await.ok()?;
+            }
+            Some(())
+        };
+        tokio::time::Instant::now() < deadline && tokio::time::timeout_at(deadline, changed).await == Ok(Some(()))
+    }
+
     /// Runs a handler that may write. On return, the handler's writes are durable, committed and signed, and the state
     /// that it read is committed.
     ///

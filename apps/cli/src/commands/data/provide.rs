@@ -70,6 +70,12 @@ pub(crate) struct ProvideArgs {
     #[arg(long)]
     replace: bool,
 
+    /// Disclose nothing under this contract or its replacements without this profile's countersignature, so that your
+    /// limits and withdrawals also hold in copies of the service. Your agent, web UI or `cgs review` countersigns. This
+    /// cannot be undone
+    #[arg(long)]
+    countersign: bool,
+
     /// Follow symbolic links and include their targets
     #[arg(long)]
     follow_links: bool,
@@ -240,6 +246,7 @@ async fn send(args: &ProvideArgs, name: &str, source: Source, session: &Session,
         key,
         job_outputs: args.outputs.choice(),
         is_replacing: args.replace,
+        is_countersigned: args.countersign,
         read_at: current.read_at,
     };
     let provided = tokio::select! {
@@ -259,6 +266,12 @@ async fn send(args: &ProvideArgs, name: &str, source: Source, session: &Session,
             "warning: this profile has not set up {store} for {contract}, so clean rooms may be unable to sign in \
              there. To fix this, run: cgs data setup {contract}"
         ));
+    }
+    if args.countersign {
+        context.remark(
+            "note: clean rooms now wait for this profile's countersignature. Keep `cgs agent serve` or `cgs ui` running, \
+             or run `cgs review` when `cgs status` asks for it",
+        );
     }
     let mut value = json!({
         "secretId": provided.secret_id,

@@ -43,13 +43,15 @@ pub(super) async fn run(args: &RemoveArgs, context: &Context) -> Result {
                 let _ = profiles.discard_withdrawal(&profile, withdrawal);
             }
         }
-        show_removal(contract, name, removal.is_table, removal.run().await?, context)
+        let is_table = removal.is_table;
+        let deleted = removal.run().await?;
+        crate::support::countersigning::note_copies(&removal.withdrawals, session, context);
+        show_removal(contract, name, is_table, deleted, context)
     };
     context.withdrawing(&assumed, work).await
 }
 
 fn show_removal(contract: &str, name: &str, is_table: bool, deleted: usize, context: &Context) -> Result {
-    context.note(crate::commands::consent::COPY_LIMITS);
     let done = match is_table {
         true if deleted == 0 => format!(
             "withdrew the table {name} from {contract} and deleted its key, but not any files that were encrypted \

@@ -263,7 +263,11 @@ fn d152_status_request_needs_its_key_if_the_clean_room_may_have_an_anchor() {
     let all_admitted = [Ok(()), Ok(()), Ok(())];
     let key_required = [Ok(()), Err("AnchorRefused".into()), Err("ReportDataMismatch".into())];
 
-    let policy = with_policy().writes().clone();
+    let mut policy = kv::WriteSet::default();
+    let table = matching::policy_table("c");
+    for (claim, values) in with_policy().entries(&table) {
+        policy.put(&table, claim, values);
+    }
     let mut retirement = kv::WriteSet::default();
     retirement.put(protocol::tables::RETIRED_ANCHORS, "key", "true");
     for (history, expected) in [

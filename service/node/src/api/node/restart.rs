@@ -20,25 +20,9 @@ pub(crate) fn resume_status(request: WaitingRequest<'_>) -> HandlerFuture<'_> {
 }
 
 async fn describe_restart(context: &NodeContext, input: &Input) -> HandlerResult {
-    let seen = match input.query.get("seen") {
-        None => None,
-        Some(text) => {
-            let id = parse_transaction_id(Some(text))?;
-            let receipt = receipt_response(context, id, ReceiptFormat::Json).await?;
-            let Output {
-                status: 200,
-                body: Body::Json(text),
-                ..
-            } = &receipt
-            else {
-                return Ok(ApiReply {
-                    output: receipt,
-                    tx_id: Some(input.committed),
-                });
-            };
-            let receipt: Value = serde_json::from_str(text).map_err(ApiError::internal)?;
-            Some(json!({ "transactionId": id.to_string(), "receipt": receipt }))
-        }
+    let seen = match seen_transaction(context, input, input.query.get("seen")).await? {
+        Ok(seen) => seen,
+        Err(pending) => return Ok(pending),
     };
     let mut tx = context.committed_tx();
     let mut body = Map::new();
@@ -48,6 +32,33 @@ async fn describe_restart(context: &NodeContext, input: &Input) -> HandlerResult
     );
     body.extend(seen.map(|seen| ("seen".to_owned(), seen)));
     with_tx_id(json(&Value::from(body)).untyped(), &tx)
+}
+
+/// Returns `{transactionId, receipt}` for the transaction that the caller has seen, or the response with which to ask it to
+/// wait for that receipt.
+pub(super) async fn seen_transaction(
+    context: &NodeContext,
+    input: &Input,
+    seen: Option<&str>,
+) -> handler::Result<Result<Option<Value>, ApiReply>> {
+    if seen.is_none() {
+        return Ok(Ok(None));
+    }
+    let id = parse_transaction_id(seen)?;
+    let receipt = receipt_response(context, id, ReceiptFormat::Json).await?;
+    let Output {
+        status: 200,
+        body: Body::Json(text),
+        ..
+    } = &receipt
+    else {
+        return Ok(Err(ApiReply {
+            output: receipt,
+            tx_id: Some(input.committed),
+        }));
+    };
+    let receipt: Value = serde_json::from_str(text).map_err(ApiError::internal)?;
+    Ok(Ok(Some(json!({ "transactionId": id.to_string(), "receipt": receipt }))))
 }
 
 fn describe_confirmation(confirmation: Confirmation) -> Value {

@@ -5,7 +5,7 @@ use std::sync::LazyLock;
 use application::{
     AttestedContext, AttestedOutput, AttestedResult,
     attested::release,
-    ca, changes, contracts, delegates, deposits, documents,
+    ca, changes, contracts, countersigning, delegates, deposits, documents,
     dry_run::{DryRun, DryRunResult},
     events, evidence,
     history::{HistoryEndpoint, LedgerHandler, LedgerHistory, TypedLedgerHandler},
@@ -14,6 +14,7 @@ use application::{
 };
 use handler::{Caller, Input, Output, ResponseSchema};
 use kv::Tx;
+use protocol::countersigning::ChainQuery;
 use schemars::JsonSchema;
 use serde::de::DeserializeOwned;
 
@@ -146,9 +147,23 @@ fn dry_run() -> ApiRoute {
         .responds::<DryRunResult>()
 }
 
-pub(super) static ROUTES: LazyLock<Vec<ApiRoute>> =
-    LazyLock::new(|| {
-        vec![
+fn countersigners() -> ApiRoute {
+    let mut route = ApiRoute::new(
+        APP,
+        Post,
+        "/countersigners",
+        RouteHandler::Waiting(node::countersigners),
+    );
+    route.operation.request = Some(BodySchema::Of(<ChainQuery as ResponseSchema>::schema));
+    route
+        .auth(AUTHENTICATED)
+        .guarantee(Guarantee::Ledger)
+        .errors(&[404])
+        .responds::<node::Chains>()
+}
+
+pub(super) static ROUTES: LazyLock<Vec<ApiRoute>> = LazyLock::new(|| {
+    vec![
         get("/contracts", contracts::list_contracts)
             .query(&["state"])
             .summary("Lists contract IDs, optionally filtered by `state`."),
@@ -200,10 +215,22 @@ pub(super) static ROUTES: LazyLock<Vec<ApiRoute>> =
         read_post("/runtimeoptions/{option}/status", runtime_options::get_service_option)
             .summary("Returns the status of a service-wide runtime option."),
         get("/contracts/{contractId}/secrets", secrets::list_secrets).summary("Lists the IDs of a contract's secrets."),
-        get("/contracts/{contractId}/releasepolicy", release_policy::get_release_policy)
-            .summary("Returns the terms, policies and delegates under which a contract releases secrets."),
+        get(
+            "/contracts/{contractId}/releasepolicy",
+            release_policy::get_release_policy,
+        )
+        .summary("Returns the terms, policies and delegates under which a contract releases secrets."),
         get("/deposits", deposits::list_deposits)
             .summary("Lists the secrets that the caller has stored, including replaced and deleted ones."),
+        countersigners()
+            .summary("Lists each contract's countersigners, and the disclosures that the caller must sign."),
+        write_body(
+            Post,
+            "/contracts/{contractId}/checkpoints",
+            countersigning::post_checkpoint,
+        )
+        .errors(&[409])
+        .summary("Records a countersigner's checkpoint, which releases whatever waits for it."),
         get("/stale-keys", stale_keys::list_stale_keys)
             .summary("Lists the keys in use that a group which is no longer a recovery quorum could read."),
         get("/contracts/{contractId}/evidence", evidence::list_evidence).summary(
@@ -495,4 +522,4 @@ pub(super) static ROUTES: LazyLock<Vec<ApiRoute>> =
             .public()
             .summary("Returns the application's name, version and build digest, and the node's measurement."),
     ]
-    });
+});

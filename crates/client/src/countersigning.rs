@@ -1,0 +1,319 @@
+//! Countersigns the disclosures under a contract, so that the owner's limits and withdrawals hold in every copy of the
+//! service (D153).
+//!
+//! A deposit within [`with_countersigning`] names this profile's countersigning key. From then on, the service discloses
+//! nothing under that contract or its replacements until [`Service::countersign`] has signed for it.
+
+mod state;
+
+use std::time::{Duration, Instant};
+
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+use kv::TxId;
+pub use protocol::countersigning::{ChainStatus, CountersignerStatus};
+use protocol::{
+    codes,
+    countersigning::{ChainQuery, Checkpoint, MESSAGE_TYPE, Nomination, Position},
+};
+use serde::Deserialize;
+use serde_json::json;
+
+use crate::{
+    AccessWithdrawal, Answer, Body, ClientError, Profiles, Result, Service, application::path, resume::SeenTransaction,
+};
+pub(crate) use state::StateFile;
+pub use state::Verdict;
+
+const STATUS_PATH: &str = "/app/countersigners";
+
+/// Maximum number of contracts in a lineage that a deposit follows.
+const MAX_LINEAGE: usize = 1024;
+
+/// How long a withdrawal from another profile waits for the countersigning profile.
+const WITHDRAWAL_WAIT: Duration = Duration::from_secs(10);
+const WITHDRAWAL_POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+/// Maximum number of such withdrawals that a client remembers.
+const MAX_CONFIRMED: usize = 256;
+
+tokio::task_local! {
+    static IS_REQUIRED: bool;
+}
+
+/// Runs `requests`. If `is_required`, each secret that they store makes this profile a countersigner of its contract. That
+/// cannot be undone, and the profile's later deposits under the contract require the same without being asked.
+pub async fn with_countersigning<T>(is_required: bool, requests: impl Future<Output = T>) -> T {
+    IS_REQUIRED.scope(is_required, requests).await
+}
+
+/// The outcome of [`Service::countersign`].
+#[derive(Debug, Clone, Default)]
+#[non_exhaustive]
+pub struct Round {
+    /// The latest contract of each lineage that waited for this profile, with what the profile did.
+    pub verdicts: Vec<(String, Verdict)>,
+    /// The transaction at which the service was read.
+    pub read_at: Option<TxId>,
+    /// By each diverged lineage's first contract, the end of the chain that the verdict describes.
+    diverged: Vec<(String, Position)>,
+}
+
+/// The response to a countersigner's withdrawal.
+#[derive(Deserialize)]
+struct RecordedWithdrawal {
+    link: Position,
+}
+
+#[derive(Default, Deserialize)]
+struct Chains {
+    value: Vec<ChainStatus>,
+    seen: Option<SeenTransaction>,
+    #[serde(skip)]
+    read_at: Option<TxId>,
+}
+
+/// A signed nomination, and the lineage that it is for.
+pub(crate) struct PreparedNomination {
+    pub(crate) request: String,
+    file: StateFile,
+    /// The lineage's first contract, if the profile did not countersign it before.
+    new: Option<String>,
+}
+
+impl PreparedNomination {
+    /// Forgets a first nomination that the service has refused, unless the profile has countersigned meanwhile.
+    pub(crate) fn withdraw(&self) -> Result<()> {
+        self.new.as_ref().map_or(Ok(()), |first| self.file.forget_unused(first))
+    }
+}
+
+impl Profiles {
+    /// Returns the IDs of the contracts that a profile countersigns, including replaced ones.
+    ///
+    /// # Errors
+    /// [`ClientError::Name`], [`ClientError::File`] or [`ClientError::Content`].
+    pub fn countersigned_contracts(&self, name: &str) -> Result<Vec<String>> {
+        Ok(self.countersigning_file(name)?.read()?.contracts().cloned().collect())
+    }
+
+    /// Returns whether a profile has kept a withdrawal for a contract that it countersigns. The withdrawal then holds in
+    /// every copy of the service, even if none has received it.
+    ///
+    /// # Errors
+    /// See [`Self::countersigned_contracts`].
+    pub fn enforces_withdrawal(&self, name: &str, withdrawal: &AccessWithdrawal) -> Result<bool> {
+        Ok(self.countersigning_file(name)?.read()?.enforces(withdrawal))
+    }
+
+    pub(crate) fn countersigning_file(&self, name: &str) -> Result<StateFile> {
+        Ok(StateFile::in_directory(self.rollback_file(name)?.directory()))
+    }
+}
+
+impl Service {
+    /// Returns the state of each contract that has countersigners. The list is empty if the node is too old for them.
+    ///
+    /// # Errors
+    /// See [`Self::application`].
+    pub async fn countersigners(&self) -> Result<Vec<ChainStatus>> {
+        Ok(self.chains(&ChainQuery::default()).await?.value)
+    }
+
+    /// Returns whether this profile countersigns any contract.
+    ///
+    /// # Errors
+    /// [`ClientError::File`] or [`ClientError::Content`].
+    pub fn is_countersigner(&self) -> Result<bool> {
+        let state = self.countersigning_file().map(|file| file.read()).transpose()?;
+        Ok(state.is_some_and(|state| state.contracts().next().is_some()))
+    }
+
+    /// Countersigns whatever waits for this profile, and sends no request if it countersigns no contract. With `after`,
+    /// first waits a few seconds for a disclosure after that transaction.
+    ///
+    /// # Errors
+    /// [`ClientError::Forked`] if the service lacks the pinned transaction, or a file or request error.
+    pub async fn countersign(&self, after: Option<TxId>) -> Result<Round> {
+        let Some(file) = self.countersigning_file() else {
+            return Ok(Round::default());
+        };
+        let before = file.read()?;
+        if before.contracts().next().is_none() {
+            return Ok(Round::default());
+        }
+        let pin = self.pins()?.pop();
+        let query = ChainQuery {
+            withdrawals: before.withdrawn_items(),
+            seen: pin.as_ref().map(|pin| pin.transaction_id.clone()),
+            after: after.map(|after| after.seqno),
+        };
+        let chains = self.chains(&query).await?;
+        if let Some(pin) = &pin {
+            self.check_seen_transaction(pin, chains.seen)?;
+        }
+        let mut round = Round {
+            read_at: chains.read_at,
+            ..Round::default()
+        };
+        let mut sent = Ok(());
+        for (chain, verdict, checkpoint) in file.sign(&before, &chains.value, crate::now())? {
+            if let Some(checkpoint) = checkpoint {
+                sent = sent.and(self.send_checkpoint(&chain.contract_id, &checkpoint).await);
+            }
+            if let (Verdict::Diverged { .. }, Some(end)) = (verdict, chain.links.last()) {
+                round.diverged.push((chain.contract_id.clone(), end.position.clone()));
+            }
+            round.verdicts.push((chain.latest_contract().to_owned(), verdict));
+        }
+        sent.map(|()| round)
+    }
+
+    /// Makes the profile follow the copies that `round` has found to be [diverged](Verdict::Diverged). What they have lost
+    /// no longer counts towards any limit or budget.
+    ///
+    /// # Errors
+    /// [`ClientError::File`] or [`ClientError::Content`].
+    pub fn accept_lost_disclosures(&self, round: &Round) -> Result<()> {
+        self.countersigning_file()
+            .map_or(Ok(()), |file| file.move_to(&round.diverged))
+    }
+
+    /// Returns whether a withdrawal is known to hold in every copy of the service, because this profile enforces it or this
+    /// client has seen the caller's countersignature for it.
+    #[must_use]
+    pub fn holds_everywhere(&self, withdrawal: &AccessWithdrawal) -> bool {
+        let state = self.countersigning_file().and_then(|file| file.read().ok());
+        state.is_some_and(|state| state.enforces(withdrawal)) || self.countersigned_withdrawals().contains(withdrawal)
+    }
+
+    async fn send_checkpoint(&self, contract: &str, checkpoint: &Checkpoint) -> Result<()> {
+        let path = path::stored_contract(contract)? + "/checkpoints";
+        let body = Body::Json(json!(checkpoint));
+        let answer = self
+            .connection()
+            .send_repeatable(http::Method::POST, &path, body)
+            .await?;
+        answer.success().map(drop)
+    }
+
+    async fn chains(&self, query: &ChainQuery) -> Result<Chains> {
+        let answer = match self
+            .connection()
+            .post_idempotent(STATUS_PATH, Body::Json(json!(query)))
+            .await
+        {
+            Err(why) if why.code() == Some(codes::RESOURCE_NOT_FOUND) && query.seen.is_none() => {
+                return Ok(Chains::default());
+            }
+            answer => answer?,
+        };
+        if answer.status == 202 {
+            return Err(ClientError::NotYet {
+                what: "the pinned receipt".into(),
+            });
+        }
+        Ok(Chains {
+            read_at: answer.tx_id,
+            ..answer.json("the list of countersigners")?
+        })
+    }
+
+    /// Returns the nomination that a secret for `contract` must carry, if any. The profile records it first, so that it
+    /// countersigns even if the deposit's response is lost.
+    pub(crate) async fn prepare_nomination(&self, contract: &str) -> Result<Option<PreparedNomination>> {
+        let is_required = IS_REQUIRED.try_with(|is_required| *is_required).unwrap_or(false);
+        if !is_required && !self.is_countersigner()? {
+            return Ok(None);
+        }
+        let identity = self.connection().identity()?;
+        let file = self.countersigning_file().ok_or(ClientError::NoIdentity)?;
+        // A copy that does not know the contract must not make the profile drop its requirement.
+        let known = file.read()?.first_contract(contract).cloned();
+        let lineage = match known {
+            Some(first) => vec![first],
+            None => match self.lineage(contract).await {
+                // A secret can be stored before its contract is accepted.
+                Err(ClientError::Refused { status: 404, .. }) if !is_required => return Ok(None),
+                lineage => lineage?,
+            },
+        };
+        let first = lineage.last().map_or(contract, String::as_str);
+        let is_known = file.read()?.contracts().any(|known| known == first);
+        if !is_required && !is_known {
+            return Ok(None);
+        }
+        let nomination = Nomination {
+            contract_id: first.to_owned(),
+            public_key: file.add_lineage(first, &lineage)?.to_pem(),
+        };
+        let payload = json!(nomination).to_string();
+        let signed = identity.sign_request(MESSAGE_TYPE, None, payload.as_bytes()).await;
+        let mut prepared = PreparedNomination {
+            request: String::new(),
+            new: (!is_known).then(|| first.to_owned()),
+            file,
+        };
+        prepared.request = STANDARD.encode(signed.inspect_err(|_| drop(prepared.withdraw()))?);
+        Ok(Some(prepared))
+    }
+
+    /// Returns a contract's ID, followed by the IDs of the contracts that it has replaced.
+    async fn lineage(&self, contract: &str) -> Result<Vec<String>> {
+        let mut lineage = Vec::new();
+        let mut next = Some(contract.to_owned());
+        while let Some(contract) = next.filter(|_| lineage.len() < MAX_LINEAGE) {
+            next = self
+                .contract_terms(&contract)
+                .await?
+                .terms
+                .and_then(|terms| terms.replaces);
+            lineage.push(contract);
+        }
+        Ok(lineage)
+    }
+
+    /// If the caller countersigns, waits until the withdrawal that `answer` records holds in every copy.
+    ///
+    /// # Errors
+    /// 503 `AwaitingOwner` if the caller countersigns from another profile, which has not signed the withdrawal.
+    pub(crate) async fn confirm_withdrawal(&self, withdrawal: &AccessWithdrawal, answer: &Answer) -> Result<()> {
+        let Ok(RecordedWithdrawal { link }) = serde_json::from_slice(&answer.body) else {
+            return Ok(());
+        };
+        if self.holds_everywhere(withdrawal) {
+            // This only tells the caller's other profiles.
+            if let Err(why) = self.countersign(None).await {
+                tracing::debug!(%why, "the withdrawal has not been countersigned");
+            }
+            return Ok(());
+        }
+        // Only a copy that contains the withdrawal knows its link.
+        let has_signed =
+            |signer: &CountersignerStatus| signer.last_withdrawal.as_ref() == Some(&link) && signer.count >= link.count;
+        let started = Instant::now();
+        while started.elapsed() < WITHDRAWAL_WAIT {
+            let chains = self.countersigners().await.unwrap_or_default();
+            if chains.iter().flat_map(|chain| &chain.countersigners).any(has_signed) {
+                let mut confirmed = self.countersigned_withdrawals();
+                confirmed.truncate(MAX_CONFIRMED - 1);
+                confirmed.insert(0, withdrawal.clone());
+                return Ok(());
+            }
+            tokio::time::sleep(WITHDRAWAL_POLL_INTERVAL).await;
+        }
+        Err(ClientError::Refused {
+            status: 503,
+            code: codes::AWAITING_OWNER.into(),
+            message: format!(
+                "The service has recorded your {withdrawal}, but the profile that countersigns for you has not seen it, \
+                 so a copy of the service could ignore it. Repeat this on that machine, or stop its agent and web UI. If \
+                 that profile is lost, nothing can be disclosed any more. To start again, agree on a new contract that \
+                 does not replace this one."
+            ),
+        })
+    }
+
+    pub(crate) fn countersigning_file(&self) -> Option<StateFile> {
+        Some(StateFile::in_directory(self.rollback_file()?.directory()))
+    }
+}

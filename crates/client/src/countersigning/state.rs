@@ -1,0 +1,275 @@
+//! A profile's countersigning key, and the file that decides what the key signs.
+//!
+//! The positions are kept apart from the pinned receipt, which any command advances and `--accept-rollback` discards.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+    path::{Path, PathBuf},
+};
+
+use crypto::{Curve, PublicKey, SigningKey, Zeroizing};
+use protocol::{
+    consent::ConsentItem,
+    countersigning::{ChainStatus, Checkpoint, Position, WithdrawnItem},
+};
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
+use crate::{AccessWithdrawal, Result, files};
+
+const STATE_FILE: &str = "countersigning.json";
+const KEY_FILE: &str = "countersigning_privk.pem";
+
+/// What a profile has done with the disclosures that waited for it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Verdict {
+    /// It has signed them.
+    Signed,
+    /// The service still grants something that was withdrawn in this profile.
+    Withdrawn,
+    /// The contract has expired by this machine's clock.
+    Expired,
+    /// The service lacks disclosures that this profile has signed, so it is another copy or was rolled back.
+    Diverged {
+        /// The greatest number of key releases, charges and results that it can have lost.
+        lost: u64,
+    },
+}
+
+impl fmt::Display for Verdict {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Signed => f.write_str("countersigned"),
+            Self::Withdrawn => f.write_str(
+                "not countersigned, because the service still grants something that you withdrew in this profile. To \
+                 continue, repeat that withdrawal, or give that consent or data again from this profile",
+            ),
+            Self::Expired => f.write_str("not countersigned, because the contract has expired by this machine's clock"),
+            Self::Diverged { lost } => write!(
+                f,
+                "not countersigned, because the service is a copy or was rolled back: it has lost up to {lost} of the key \
+                 releases, charges and results that you countersigned. It may also lack withdrawals from your other \
+                 machines. If you accept that, run `cgs review --accept-rollback`"
+            ),
+        }
+    }
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct State {
+    /// By the ID of each lineage's first contract.
+    lineages: BTreeMap<String, Lineage>,
+    /// Everything that was withdrawn in this profile, until it is granted here again. No response can remove an entry,
+    /// because the host chooses which copy responds.
+    withdrawals: Vec<KeptWithdrawal>,
+}
+
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+struct KeptWithdrawal {
+    withdrawal: AccessWithdrawal,
+    /// How often it was decided, so that a grant whose response comes late does not undo a later decision.
+    decisions: u64,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+struct Lineage {
+    contracts: BTreeSet<String>,
+    /// The last position that the profile has decided to sign.
+    position: Option<Position>,
+}
+
+impl State {
+    pub(crate) fn contracts(&self) -> impl Iterator<Item = &String> {
+        self.lineages.values().flat_map(|lineage| &lineage.contracts)
+    }
+
+    pub(crate) fn enforces(&self, withdrawal: &AccessWithdrawal) -> bool {
+        self.first_contract(&withdrawal.contract).is_some() && self.decisions(withdrawal) > 0
+    }
+
+    pub(crate) fn decisions(&self, withdrawal: &AccessWithdrawal) -> u64 {
+        let same = self
+            .withdrawals
+            .iter()
+            .filter(|kept| self.is_same(&kept.withdrawal, withdrawal));
+        same.map(|kept| kept.decisions).sum()
+    }
+
+    fn set_decisions(&mut self, withdrawal: &AccessWithdrawal, decisions: u64) {
+        let mut others = std::mem::take(&mut self.withdrawals);
+        others.retain(|kept| !self.is_same(&kept.withdrawal, withdrawal));
+        others.extend((decisions > 0).then(|| KeptWithdrawal {
+            withdrawal: withdrawal.clone(),
+            decisions,
+        }));
+        self.withdrawals = others;
+    }
+
+    /// Returns the withdrawals under their lineages' first contracts, which every copy knows.
+    pub(super) fn withdrawn_items(&self) -> Vec<WithdrawnItem> {
+        let item = |withdrawal: &AccessWithdrawal| WithdrawnItem {
+            contract_id: self
+                .first_contract(&withdrawal.contract)
+                .unwrap_or(&withdrawal.contract)
+                .clone(),
+            item: withdrawal.item.clone(),
+        };
+        self.withdrawals.iter().map(|kept| item(&kept.withdrawal)).collect()
+    }
+
+    pub(super) fn first_contract(&self, contract: &str) -> Option<&String> {
+        let mut lineages = self.lineages.iter();
+        lineages.find_map(|(first, lineage)| lineage.contracts.contains(contract).then_some(first))
+    }
+
+    fn is_same(&self, one: &AccessWithdrawal, other: &AccessWithdrawal) -> bool {
+        let first = self.first_contract(&one.contract);
+        let is_same_lineage = first.is_some() && first == self.first_contract(&other.contract);
+        let is_document = matches!(one.item, ConsentItem::Document { .. });
+        one.item == other.item && (is_document || is_same_lineage || one.contract == other.contract)
+    }
+
+    /// Decides on a chain that was requested when this state was `before`, and returns the position to sign with
+    /// [`Verdict::Signed`]. Returns `None` if nothing waits, or the response is outdated.
+    fn decide(&mut self, before: &Self, chain: &ChainStatus, key: &PublicKey, now: i64) -> Option<(Verdict, Position)> {
+        let key = key.id();
+        let own = chain.countersigners.iter().find(|own| own.key_id == key)?;
+        let asked = before.withdrawn_items();
+        let is_outdated = !self.withdrawn_items().iter().all(|item| asked.contains(item));
+        let lineage = self.lineages.get_mut(&chain.contract_id)?;
+        if is_outdated || lineage.position != before.lineages.get(&chain.contract_id)?.position {
+            return None;
+        }
+        let end = chain.links.last()?.position.clone();
+        if let Some(pinned) = &lineage.position
+            && !chain.links.iter().any(|link| link.position == *pinned)
+        {
+            let lost = pinned.count.saturating_sub(own.count).max(1);
+            return Some((Verdict::Diverged { lost }, end));
+        }
+        lineage.contracts.extend(chain.contracts().cloned());
+        let mut unsigned = chain.unsigned_links(&own.member_id).peekable();
+        unsigned.peek()?;
+        let has_expired = chain.valid_until.is_some_and(|end| end <= now);
+        let verdict = if chain.lacks_withdrawal {
+            Verdict::Withdrawn
+        } else if has_expired && unsigned.any(|link| link.withdrawn_by.is_none()) {
+            Verdict::Expired
+        } else {
+            lineage.position = Some(end.clone());
+            Verdict::Signed
+        };
+        Some((verdict, end))
+    }
+}
+
+#[derive(Debug)]
+pub(crate) struct StateFile(PathBuf);
+
+impl StateFile {
+    pub(crate) fn in_directory(profile: &Path) -> Self {
+        Self(profile.join(STATE_FILE))
+    }
+
+    pub(crate) fn read(&self) -> Result<State> {
+        Ok(files::read_optional_json(&self.0, "the state of a countersigner")?.unwrap_or_default())
+    }
+
+    /// Records that the profile countersigns a lineage, and returns its key, which is generated if there is none.
+    pub(super) fn add_lineage(&self, first: &str, contracts: &[String]) -> Result<PublicKey> {
+        self.update(|state| {
+            if state.lineages.is_empty() && !self.key_path().exists() {
+                files::replace(
+                    &self.key_path(),
+                    SigningKey::generate(Curve::P384)?.to_pem()?.as_bytes(),
+                )?;
+            }
+            let key = self.key()?.public().clone();
+            let lineage = state.lineages.entry(first.to_owned()).or_default();
+            lineage.contracts.extend(contracts.iter().cloned());
+            Ok(key)
+        })?
+    }
+
+    pub(super) fn forget_unused(&self, first: &str) -> Result<()> {
+        self.update(|state| {
+            state
+                .lineages
+                .retain(|id, lineage| id != first || lineage.position.is_some())
+        })
+    }
+
+    /// Replaces the positions of some lineages, by the IDs of their first contracts.
+    pub(super) fn move_to(&self, positions: &[(String, Position)]) -> Result<()> {
+        self.update_if_present(|state| {
+            for (first, position) in positions {
+                if let Some(lineage) = state.lineages.get_mut(first) {
+                    lineage.position = Some(position.clone());
+                }
+            }
+        })
+    }
+
+    /// Keeps a withdrawal, if the profile countersigns anything.
+    pub(crate) fn withdraw(&self, withdrawal: &AccessWithdrawal) -> Result<()> {
+        self.update_if_present(|state| state.set_decisions(withdrawal, state.decisions(withdrawal) + 1))
+    }
+
+    /// Takes back a number of [`State::decisions`].
+    pub(crate) fn undo(&self, withdrawal: &AccessWithdrawal, decisions: u64) -> Result<()> {
+        self.update_if_present(|state| {
+            state.set_decisions(withdrawal, state.decisions(withdrawal).saturating_sub(decisions));
+        })
+    }
+
+    /// Decides on each chain. The new positions are durable before anything is signed.
+    pub(super) fn sign<'a>(
+        &self,
+        before: &State,
+        chains: &'a [ChainStatus],
+        now: i64,
+    ) -> Result<Vec<(&'a ChainStatus, Verdict, Option<Checkpoint>)>> {
+        let key = self.key()?;
+        let decided: Vec<_> = self.update(|state| {
+            let decide = |chain| Some((chain, state.decide(before, chain, key.public(), now)?));
+            chains.iter().filter_map(decide).collect()
+        })?;
+        let mut signed = Vec::new();
+        for (chain, (verdict, end)) in decided {
+            let checkpoint = (verdict == Verdict::Signed).then(|| Checkpoint::sign(&key, &chain.contract_id, end));
+            signed.push((chain, verdict, checkpoint.transpose()?));
+        }
+        Ok(signed)
+    }
+
+    fn key(&self) -> Result<SigningKey> {
+        Ok(SigningKey::from_pem(&Zeroizing::new(files::read_text(
+            &self.key_path(),
+        )?))?)
+    }
+
+    fn key_path(&self) -> PathBuf {
+        self.0.with_file_name(KEY_FILE)
+    }
+
+    fn update_if_present(&self, change: impl FnOnce(&mut State)) -> Result<()> {
+        if self.0.exists() { self.update(change) } else { Ok(()) }
+    }
+
+    fn update<T>(&self, change: impl FnOnce(&mut State) -> T) -> Result<T> {
+        let _lock = files::lock(&self.0.with_extension("lock"))?;
+        let before = self.read()?;
+        let mut state = before.clone();
+        let outcome = change(&mut state);
+        if state != before {
+            files::replace(&self.0, json!(state).to_string().as_bytes())?;
+        }
+        Ok(outcome)
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,157 @@
+use protocol::countersigning::{CountersignerStatus, Link};
+
+use super::*;
+
+struct Profile {
+    _directory: tempfile::TempDir,
+    file: StateFile,
+    key: PublicKey,
+}
+
+impl Profile {
+    fn new() -> Self {
+        let directory = tempfile::tempdir().unwrap();
+        let file = StateFile::in_directory(directory.path());
+        let key = file.add_lineage("c", &["c".into()]).unwrap();
+        Self {
+            _directory: directory,
+            file,
+            key,
+        }
+    }
+
+    /// Returns a copy of the service with one link for each letter, in which the profile has signed `signed` links.
+    fn copy(&self, events: &str, signed: u64) -> ChainStatus {
+        let mut position = Position::default();
+        let mut links = Vec::new();
+        for event in events.bytes() {
+            position = position.extended(&[event]);
+            links.push(Link {
+                position: position.clone(),
+                withdrawn_by: (event == b'w').then(|| "me".into()),
+                ..Link::default()
+            });
+        }
+        links.retain(|link| link.position.count >= signed);
+        ChainStatus {
+            contract_id: "c".into(),
+            successors: Vec::new(),
+            valid_until: Some(100),
+            count: position.count,
+            countersigners: vec![CountersignerStatus {
+                member_id: "me".into(),
+                key_id: self.key.id(),
+                count: signed,
+                last_withdrawal: None,
+            }],
+            links,
+            lacks_withdrawal: false,
+        }
+    }
+
+    fn answer(&self, before: &State, copy: ChainStatus, now: i64) -> Option<Verdict> {
+        let copies = [copy];
+        let (_, verdict, checkpoint) = self.file.sign(before, &copies, now).unwrap().pop()?;
+        assert_eq!(checkpoint.is_some(), verdict == Verdict::Signed);
+        Some(verdict)
+    }
+
+    fn poll(&self, copy: ChainStatus) -> Option<Verdict> {
+        self.answer(&self.file.read().unwrap(), copy, 0)
+    }
+}
+
+/// A process that is killed leaves only the file, so a kill is the same as never taking the next step.
+#[test]
+fn d153_two_copies_never_both_obtain_a_signature() {
+    // Each of two processes reads the file and then decides, for its own copy, in every order.
+    for order in ["aAbB", "abAB", "abBA", "baAB", "baBA", "bBaA"] {
+        for killed_after in 0..=order.len() {
+            let profile = Profile::new();
+            assert_eq!(profile.poll(profile.copy("n", 0)), Some(Verdict::Signed));
+            let mut read = BTreeMap::new();
+            let mut signed = BTreeSet::new();
+            for step in order.chars().take(killed_after).chain("bBaAbB".chars()) {
+                let copy = step.to_ascii_lowercase();
+                if step == copy {
+                    read.insert(copy, profile.file.read().unwrap());
+                } else if profile.answer(&read[&copy], profile.copy(&format!("n{copy}"), 1), 0) == Some(Verdict::Signed)
+                {
+                    signed.insert(copy);
+                }
+            }
+            assert_eq!(signed.len(), 1, "{order} {killed_after}");
+        }
+    }
+}
+
+#[test]
+fn d153_copy_that_lacks_a_signed_link_is_refused_until_the_loss_is_accepted() {
+    let profile = Profile::new();
+    assert_eq!(profile.poll(profile.copy("nab", 1)), Some(Verdict::Signed));
+    assert_eq!(profile.poll(profile.copy("nab", 3)), None);
+    for other in ["n", "na", "nac", "nacd"] {
+        assert_eq!(
+            profile.poll(profile.copy(other, 1)),
+            Some(Verdict::Diverged { lost: 2 })
+        );
+    }
+    let shown = profile.copy("nac", 1).links.pop().unwrap().position;
+    profile.file.move_to(&[("c".into(), shown)]).unwrap();
+    assert!(matches!(
+        profile.poll(profile.copy("nz", 1)),
+        Some(Verdict::Diverged { .. })
+    ));
+    assert_eq!(profile.poll(profile.copy("nacd", 1)), Some(Verdict::Signed));
+    assert!(matches!(
+        profile.poll(profile.copy("nabxyz", 5)),
+        Some(Verdict::Diverged { .. })
+    ));
+}
+
+#[test]
+fn d153_local_withdrawal_stops_every_copy_that_lacks_it() {
+    let profile = Profile::new();
+    let replaced = ChainStatus {
+        successors: vec!["d".into()],
+        ..profile.copy("n", 0)
+    };
+    profile.poll(replaced);
+    let before = profile.file.read().unwrap();
+    let withdrawal = AccessWithdrawal::secret("d", "key");
+    profile.file.withdraw(&withdrawal).unwrap();
+    assert_eq!(profile.answer(&before, profile.copy("na", 1), 0), None);
+
+    let state = profile.file.read().unwrap();
+    assert!(state.enforces(&withdrawal) && !state.enforces(&AccessWithdrawal::contract("d")));
+    assert_eq!(state.withdrawn_items()[0].contract_id, "c");
+    let ignoring = ChainStatus {
+        lacks_withdrawal: true,
+        ..profile.copy("na", 1)
+    };
+    assert_eq!(profile.poll(ignoring), Some(Verdict::Withdrawn));
+    assert_eq!(profile.poll(profile.copy("nw", 1)), Some(Verdict::Signed));
+    assert!(profile.file.read().unwrap().enforces(&withdrawal));
+    // A grant that was sent before the second decision undoes only the first.
+    let same = AccessWithdrawal::secret("c", "key");
+    profile.file.withdraw(&same).unwrap();
+    profile.file.undo(&same, 1).unwrap();
+    assert!(profile.file.read().unwrap().enforces(&withdrawal));
+    profile.file.undo(&same, 1).unwrap();
+    assert!(profile.file.read().unwrap().withdrawn_items().is_empty());
+}
+
+#[test]
+fn d153_expired_contract_gets_signatures_only_for_withdrawals() {
+    let profile = Profile::new();
+    profile.poll(profile.copy("n", 0));
+    let state = profile.file.read().unwrap();
+    assert_eq!(
+        profile.answer(&state, profile.copy("naw", 1), 100),
+        Some(Verdict::Expired)
+    );
+    assert_eq!(
+        profile.answer(&state, profile.copy("nw", 1), 100),
+        Some(Verdict::Signed)
+    );
+}

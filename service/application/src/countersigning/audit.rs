@@ -1,0 +1,122 @@
+//! Checks a transaction's countersigning records against the state before it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use handler::Result;
+use kv::{State, Tx, WriteSet};
+use protocol::countersigning::{
+    CHAIN, CHAIN_LENGTHS, CHECKPOINTS, COUNTERSIGNERS, Checkpoint, Countersigner, LEVEL, Link,
+};
+use serde::de::DeserializeOwned;
+
+use super::{chain::Chain, hold::result_obstacle, nominated_key};
+use crate::{
+    format_level::require_level,
+    records::{self, CHARGES, JsonFields as _, RELEASES, RESULT_STEPS},
+};
+
+/// Returns whether audits must keep a table for [`inconsistency`].
+#[must_use]
+pub fn is_table(name: &str) -> bool {
+    [COUNTERSIGNERS, CHECKPOINTS, CHAIN_LENGTHS].contains(&name) || name.starts_with(CHAIN)
+}
+
+/// Describes the first of a transaction's public `writes` that breaks a rule of countersigning.
+#[must_use]
+pub fn inconsistency(before: &State, writes: &WriteSet) -> Option<String> {
+    if before.is_empty(COUNTERSIGNERS) && !writes.maps().any(|(table, _)| is_table(table)) {
+        return None;
+    }
+    let check = || {
+        let mut lineages = BTreeSet::new();
+        for (table, records) in writes.maps().filter(|(table, _)| is_table(table)) {
+            match table.strip_prefix(CHAIN) {
+                Some(contract) => lineages.extend([contract.to_owned()]),
+                None => lineages.extend(records.keys().map(|contract| records::lossy(contract))),
+            }
+        }
+        for contract in &lineages {
+            check_chain(&mut Tx::new(before.clone()), contract, writes)?;
+        }
+        check_disclosures(&mut Tx::new(before.clone()), writes)
+    };
+    check().err().map(|why| why.message)
+}
+
+/// Repeats the changes to one lineage's tables, and compares the writes.
+fn check_chain(tx: &mut Tx, contract: &str, writes: &WriteSet) -> Result {
+    let mut chain = Chain::read_or_new(tx, contract)?;
+    let nominated: BTreeMap<String, Countersigner> = written(writes, COUNTERSIGNERS, contract)?.unwrap_or_default();
+    for (member, countersigner) in nominated {
+        if !chain.countersigners().contains_key(&member) {
+            require_level(tx, LEVEL, "countersigning")?;
+            let public_key = nominated_key(tx, &member, contract, &countersigner.request.as_str().into())?;
+            let request = countersigner.request;
+            chain.add_countersigner(tx, &member, Countersigner { public_key, request });
+        }
+    }
+    let table = format!("{CHAIN}{contract}");
+    let mut length = chain.length();
+    // The links' events are random, so only their order can be checked.
+    while let Some(link) = written::<Link>(writes, &table, &(length + 1).to_string())? {
+        length += 1;
+        if link.position.count != length || chain.countersigners().is_empty() {
+            return Err(records::invalid(format!("Link {length} does not continue a chain.")));
+        }
+        tx.put(&table, length.to_string(), serde_json::json!(link).to_string());
+        tx.put(CHAIN_LENGTHS, contract.to_owned(), length.to_string());
+    }
+    let checkpoints: BTreeMap<String, Checkpoint> = written(writes, CHECKPOINTS, contract)?.unwrap_or_default();
+    let mut checkpoints = checkpoints.into_iter();
+    if let Some((_, new)) = checkpoints.find(|(member, signed)| signed.position.count != chain.signed_by(member)) {
+        chain.record(tx, new)?;
+    }
+    let key = contract.as_bytes();
+    let mut shared = [COUNTERSIGNERS, CHECKPOINTS, CHAIN_LENGTHS].into_iter();
+    let differs = shared.any(|table| tx.writes().get(table, key) != writes.get(table, key));
+    if differs || tx.writes().map(&table) != writes.map(&table) {
+        let why = format!("The countersigning records of contract '{contract}' do not follow from the earlier ones.");
+        return Err(records::invalid(why));
+    }
+    Ok(())
+}
+
+/// Checks that each release, charge and result has a link, and that no result was read before its link was signed.
+fn check_disclosures(tx: &mut Tx, writes: &WriteSet) -> Result {
+    for table in [RELEASES, CHARGES, RESULT_STEPS] {
+        for (contract, record) in writes.map(table).into_iter().flatten() {
+            let contract = records::lossy(contract);
+            let Some((chain, record)) = Chain::read(tx, &contract)?.zip(record.as_ref()) else {
+                continue;
+            };
+            let record = records::parse(table, record)?;
+            let result = record.text("resultId").unwrap_or_default();
+            let needs_link = match (table, record.text("step"), record.text("kind")) {
+                (RESULT_STEPS, Some("reviewed" | "approved" | "opened"), _) => {
+                    match result_obstacle(tx, &contract, result)? {
+                        Some(_) => {
+                            return Err(records::invalid(format!("Result {result} had not been countersigned.")));
+                        }
+                        None => false,
+                    }
+                }
+                (RESULT_STEPS, step, _) => step == Some("announced"),
+                (_, _, kind) => !matches!(kind, Some("consent" | "document-consent" | "boot")),
+            };
+            let next = (chain.length() + 1).to_string();
+            let link: Option<Link> = written(writes, &format!("{CHAIN}{}", chain.contract()), &next)?;
+            let is_for_result = |link: &Link| link.result.as_ref().is_some_and(|named| *named == [&contract, result]);
+            if needs_link && !link.is_some_and(|link| table != RESULT_STEPS || is_for_result(&link)) {
+                let why = format!("A disclosure under contract '{contract}' was hidden from its countersigners.");
+                return Err(records::invalid(why));
+            }
+        }
+    }
+    Ok(())
+}
+
+fn written<T: DeserializeOwned>(writes: &WriteSet, table: &str, key: &str) -> Result<Option<T>> {
+    let record = writes.get(table, key.as_bytes()).flatten();
+    let parsed = record.map(|record| serde_json::from_slice(record)).transpose();
+    parsed.map_err(|why| records::invalid_record(table, why))
+}

@@ -1,0 +1,206 @@
+//! A lineage's countersigners, its chain of disclosures and their checkpoints, as the state stores them.
+
+use std::collections::BTreeMap;
+
+use handler::{ApiError, Result};
+use kv::Tx;
+use protocol::{
+    codes,
+    countersigning::{CHAIN, CHAIN_LENGTHS, CHECKPOINTS, COUNTERSIGNERS, Checkpoint, Countersigner, Link, Position},
+};
+use serde::de::DeserializeOwned;
+use serde_json::json;
+
+use crate::{
+    attested::AttestedContext,
+    records,
+    terms::{self, EffectiveTerms},
+};
+
+/// Maximum number of links after the oldest checkpoint. Nominations and withdrawals are appended regardless.
+const MAX_UNSIGNED_LINKS: u64 = 1024;
+
+#[derive(Debug)]
+pub(crate) struct Chain {
+    /// The ID of the lineage's first contract.
+    contract: String,
+    countersigners: BTreeMap<String, Countersigner>,
+    checkpoints: BTreeMap<String, Checkpoint>,
+    length: u64,
+}
+
+impl Chain {
+    /// Returns the chain of a contract's lineage, or `None` if nobody countersigns.
+    ///
+    /// # Errors
+    /// 500 if a record is invalid, as for all methods.
+    pub(crate) fn read(tx: &mut Tx, contract: &str) -> Result<Option<Self>> {
+        if tx.is_empty(COUNTERSIGNERS) {
+            return Ok(None);
+        }
+        Ok(Some(Self::read_or_new(tx, contract)?).filter(|chain| !chain.countersigners.is_empty()))
+    }
+
+    pub(super) fn read_or_new(tx: &mut Tx, contract: &str) -> Result<Self> {
+        let contract = terms::lineage(tx, contract)?
+            .pop()
+            .unwrap_or_else(|| contract.to_owned());
+        let countersigners: BTreeMap<_, _> = stored(tx, COUNTERSIGNERS, &contract)?.unwrap_or_default();
+        Ok(Self {
+            checkpoints: stored(tx, CHECKPOINTS, &contract)?.unwrap_or_default(),
+            length: stored(tx, CHAIN_LENGTHS, &contract)?.unwrap_or_default(),
+            countersigners,
+            contract,
+        })
+    }
+
+    pub(super) fn contract(&self) -> &str {
+        &self.contract
+    }
+
+    pub(super) fn countersigners(&self) -> &BTreeMap<String, Countersigner> {
+        &self.countersigners
+    }
+
+    pub(super) fn has_key(&self, pem: &str) -> bool {
+        let key = crypto::PublicKey::from_pem(pem).ok();
+        let mut keys = self.countersigners.values();
+        keys.any(|signer| crypto::PublicKey::from_pem(&signer.public_key).ok() == key)
+    }
+
+    pub(super) fn length(&self) -> u64 {
+        self.length
+    }
+
+    pub(super) fn signed_by(&self, member: &str) -> u64 {
+        self.checkpoints.get(member).map_or(0, |signed| signed.position.count)
+    }
+
+    /// Returns the number of links that every countersigner has signed.
+    pub(super) fn signed_by_all(&self) -> u64 {
+        let counts = self.countersigners.keys().map(|member| self.signed_by(member));
+        counts.min().unwrap_or_default()
+    }
+
+    /// Returns the stored links from the one with this count on.
+    pub(super) fn links_from(&self, tx: &mut Tx, count: u64) -> Result<Vec<Link>> {
+        let mut links = Vec::new();
+        for count in (count..=self.length).rev() {
+            match self.link(tx, count)? {
+                Some(link) => links.push(link),
+                None => break,
+            }
+        }
+        links.reverse();
+        Ok(links)
+    }
+
+    pub(super) fn add_countersigner(&mut self, tx: &mut Tx, member: &str, countersigner: Countersigner) {
+        self.countersigners.insert(member.to_owned(), countersigner);
+        tx.put(
+            COUNTERSIGNERS,
+            self.contract.clone(),
+            json!(self.countersigners).to_string(),
+        );
+    }
+
+    /// Returns the ID under which a member countersigns, which is an earlier one if the parties have given it a new ID.
+    pub(super) fn signer_id(&self, tx: &mut Tx, member: &str) -> Result<Option<String>> {
+        let latest = terms::latest(tx, &self.contract)?;
+        let in_force = EffectiveTerms::read(tx, &latest)?;
+        Ok(self
+            .countersigners
+            .keys()
+            .find(|id| in_force.current_id(id) == member)
+            .cloned())
+    }
+
+    /// Appends the link for a disclosure, and returns its count.
+    ///
+    /// # Errors
+    /// 503 `AwaitingOwner` if too many links are unsigned.
+    pub(super) fn append_disclosure(&mut self, tx: &mut Tx, context: &AttestedContext, link: Link) -> Result<u64> {
+        if self.length.saturating_sub(self.signed_by_all()) >= MAX_UNSIGNED_LINKS {
+            return Err(self.awaiting(self.length));
+        }
+        let event = unique_event(tx, context);
+        Ok(self.append(tx, &*event, link)?.count)
+    }
+
+    pub(super) fn append(&mut self, tx: &mut Tx, event: &[u8], link: Link) -> Result<Position> {
+        let position = self.link(tx, self.length)?.unwrap_or_default().position.extended(event);
+        self.length = position.count;
+        let link = Link { position, ..link };
+        tx.put(&self.table(), self.length.to_string(), json!(link).to_string());
+        tx.put(CHAIN_LENGTHS, self.contract.clone(), self.length.to_string());
+        Ok(link.position)
+    }
+
+    /// Stores a checkpoint, and removes the links that no countersigner needs any more.
+    ///
+    /// # Errors
+    /// 409 `CheckpointInvalid`
+    pub(super) fn record(mut self, tx: &mut Tx, checkpoint: Checkpoint) -> Result {
+        let refused = |why| ApiError::new(409, codes::CHECKPOINT_INVALID, format!("The checkpoint {why}."));
+        let mut signers = self.countersigners.iter();
+        let signer = signers.find(|(member, signer)| {
+            self.signed_by(member) < checkpoint.position.count && checkpoint.is_signed_by(signer, &self.contract)
+        });
+        let Some((member, _)) = signer else {
+            let mut signers = self.countersigners.values();
+            return match signers.any(|signer| checkpoint.is_signed_by(signer, &self.contract)) {
+                true => Ok(()),
+                false => Err(refused("is not signed by one of the contract's countersigners")),
+            };
+        };
+        let link = self.link(tx, checkpoint.position.count)?;
+        if link.is_none_or(|link| link.position != checkpoint.position) {
+            return Err(refused("belongs to another copy of the service"));
+        }
+        self.checkpoints.insert(member.clone(), checkpoint);
+        tx.put(CHECKPOINTS, self.contract.clone(), json!(self.checkpoints).to_string());
+        let table = self.table();
+        for count in (0..self.signed_by_all()).rev().map(|count| count.to_string()) {
+            if !tx.has(&table, count.as_bytes()) {
+                break;
+            }
+            tx.remove(&table, count);
+        }
+        Ok(())
+    }
+
+    /// Returns the 503 `AwaitingOwner` error, with the countersigners that have not signed the link with this count.
+    pub(super) fn awaiting(&self, count: u64) -> ApiError {
+        let late = self
+            .countersigners
+            .keys()
+            .filter(|member| self.signed_by(member) < count);
+        let late: Vec<String> = late.map(|member| format!("m[{member}]")).collect();
+        let message = format!(
+            "The request waits for the countersignature of {}. That owner's agent, open web UI or `cgs review` \
+             countersigns. Repeat the request, which is not counted again.",
+            late.join(" and ")
+        );
+        ApiError::new(503, codes::AWAITING_OWNER, message).with_header("retry-after", "1")
+    }
+
+    pub(super) fn link(&self, tx: &mut Tx, count: u64) -> Result<Option<Link>> {
+        stored(tx, &self.table(), &count.to_string())
+    }
+
+    fn table(&self) -> String {
+        format!("{CHAIN}{}", self.contract)
+    }
+}
+
+/// Returns an event that no other copy can contain. The node reruns a request with the same random bytes if its transaction
+/// is lost, so the event also depends on the state that the request has read.
+pub(super) fn unique_event(tx: &Tx, context: &AttestedContext) -> crypto::Zeroizing<[u8; 32]> {
+    context.random(&format!("link after {}", tx.base().tx_id()))
+}
+
+pub(super) fn stored<T: DeserializeOwned>(tx: &mut Tx, table: &str, key: &str) -> Result<Option<T>> {
+    let parse =
+        |record: bytes::Bytes| serde_json::from_slice(&record).map_err(|why| records::invalid_record(table, why));
+    tx.get(table, key.as_bytes()).map(parse).transpose()
+}

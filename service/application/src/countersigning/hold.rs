@@ -1,0 +1,217 @@
+//! Withholds responses and results until every countersigner has signed the link that records them.
+//!
+//! A request is counted and recorded once, and leaves a ticket. Its response goes to a later run of the whole handler, which
+//! therefore checks all consents again. That run is either the node's own, after a checkpoint, or the client's retry.
+
+use handler::{ApiError, Result};
+use kv::{Tx, TxId};
+use protocol::countersigning::Link;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use super::chain::{Chain, stored};
+use crate::attested::{AdmittedRequest, AttestedContext};
+
+/// With the ID of a lineage's first contract, the private table that maps a request's digest to its [`Ticket`].
+const TICKETS: &str = "held_requests-";
+
+/// Maximum number of tickets for a lineage. The oldest belongs to a clean room that has given up.
+const MAX_TICKETS: usize = 1024;
+
+/// Age at which a [dated](Validity::FromDelivery) response needs a new countersignature, in milliseconds.
+const TICKET_LIFETIME: u64 = 300_000;
+
+/// After a request has waited for this many milliseconds, new requests are refused without being counted.
+const OFFLINE_AFTER: u64 = 5_000;
+
+#[derive(Debug, Serialize, Deserialize)]
+struct Ticket {
+    /// The count of the link for which the request waits.
+    count: u64,
+    /// The node's clock when that link was appended.
+    since: u64,
+    /// The ID of the item in the request's record.
+    item: String,
+    /// The transaction with the record, unless that is the one which wrote this ticket.
+    recorded: Option<String>,
+}
+
+/// When the contents of a response are valid.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Validity {
+    Fixed,
+    /// From the time of delivery, which a copy could postpone at will.
+    FromDelivery,
+}
+
+/// What a handler must do with a request.
+#[derive(Debug)]
+pub(crate) enum Hold {
+    /// Nobody countersigns, so the request is recorded and answered.
+    Free,
+    /// The request must be recorded, and then [withheld](NewHold::withhold).
+    New(NewHold),
+    /// The request has been recorded, but must wait again. The transaction must be committed.
+    Renewed(ApiError),
+    /// The request has been countersigned, and must now be answered without another record.
+    Signed { recorded: TxId, item: String },
+}
+
+#[derive(Debug)]
+pub(crate) struct NewHold {
+    chain: Chain,
+    key: String,
+}
+
+impl Hold {
+    /// Finds the state of a request. `identity` must determine the whole response, and stay the same in a retry.
+    ///
+    /// # Errors
+    /// 503 `AwaitingOwner` if the request, or an older one, is still waiting.
+    pub(crate) fn take(
+        tx: &mut Tx,
+        context: &AttestedContext,
+        request: &AdmittedRequest,
+        identity: &Value,
+        validity: Validity,
+    ) -> Result<Self> {
+        let Some(chain) = Chain::read(tx, request.contract())? else {
+            return Ok(Self::Free);
+        };
+        let hold = NewHold::new(chain, request, identity);
+        let table = hold.table();
+        let Some(ticket) = stored::<Ticket>(tx, &table, &hold.key)? else {
+            hold.check_owners_are_online(tx, context.now())?;
+            return Ok(Self::New(hold));
+        };
+        if ticket.count > hold.chain.signed_by_all() {
+            return Err(hold.chain.awaiting(ticket.count));
+        }
+        let recorded = ticket.recorded.and_then(|recorded| recorded.parse().ok());
+        let recorded = recorded.or_else(|| tx.written(&table, hold.key.as_bytes()));
+        if validity == Validity::FromDelivery && context.now().abs_diff(ticket.since) > TICKET_LIFETIME {
+            return hold.issue(tx, context, ticket.item, recorded).map(Self::Renewed);
+        }
+        tx.remove(&table, hold.key);
+        Ok(Self::Signed {
+            recorded: recorded.unwrap_or_default(),
+            item: ticket.item,
+        })
+    }
+
+    /// Returns the item ID in the record of a request that is being withheld, for an item whose ID is random.
+    ///
+    /// # Errors
+    /// 500 if a record is invalid.
+    pub(crate) fn recorded_item(tx: &mut Tx, request: &AdmittedRequest, identity: &Value) -> Result<Option<String>> {
+        let Some(chain) = Chain::read(tx, request.contract())? else {
+            return Ok(None);
+        };
+        let hold = NewHold::new(chain, request, identity);
+        Ok(stored::<Ticket>(tx, &hold.table(), &hold.key)?.map(|ticket| ticket.item))
+    }
+}
+
+impl NewHold {
+    fn new(chain: Chain, request: &AdmittedRequest, identity: &Value) -> Self {
+        let identity = json!([request.contract(), request.key_digest(), identity]).to_string();
+        Self {
+            chain,
+            key: hex::encode(crypto::sha256(identity.as_bytes())),
+        }
+    }
+
+    /// Adds the link and the ticket to the transaction that records `item`, and returns the response.
+    ///
+    /// # Errors
+    /// 503 `AwaitingOwner` if too many links are unsigned.
+    pub(crate) fn withhold(self, tx: &mut Tx, context: &AttestedContext, item: &str) -> Result<ApiError> {
+        let table = self.table();
+        if tx.len(&table) >= MAX_TICKETS {
+            let keys = tx.keys_after(&table, None, usize::MAX);
+            if let Some(oldest) = keys.into_iter().min_by_key(|key| tx.written(&table, key)) {
+                tx.remove(&table, oldest);
+            }
+        }
+        self.issue(tx, context, item.to_owned(), None)
+    }
+
+    fn issue(
+        mut self,
+        tx: &mut Tx,
+        context: &AttestedContext,
+        item: String,
+        recorded: Option<TxId>,
+    ) -> Result<ApiError> {
+        let since = context.now();
+        let link = Link {
+            held_since: Some(since),
+            ..Link::default()
+        };
+        let count = self.chain.append_disclosure(tx, context, link)?;
+        let ticket = Ticket {
+            count,
+            since,
+            item,
+            recorded: recorded.map(|recorded| recorded.to_string()),
+        };
+        tx.put(&self.table(), self.key, json!(ticket).to_string());
+        Ok(self.chain.awaiting(count))
+    }
+
+    /// Keeps clients that cannot repeat a request exactly from using up the limits while an owner is offline.
+    fn check_owners_are_online(&self, tx: &mut Tx, now: u64) -> Result {
+        for count in self.chain.signed_by_all() + 1..=self.chain.length() {
+            match self.chain.link(tx, count)?.and_then(|link| link.held_since) {
+                Some(since) if now.saturating_sub(since) >= OFFLINE_AFTER => return Err(self.chain.awaiting(count)),
+                Some(_) => break,
+                None => {}
+            }
+        }
+        Ok(())
+    }
+
+    fn table(&self) -> String {
+        format!("{TICKETS}{}", self.chain.contract())
+    }
+}
+
+/// Appends the link for a result that `tx` stores. A checkpoint that covered only the charge would let a host copy the
+/// service after it, and collect several noisy answers.
+///
+/// # Errors
+/// 503 `AwaitingOwner` if too many links are unsigned.
+pub(crate) fn withhold_result(tx: &mut Tx, context: &AttestedContext, contract: &str, id: &str) -> Result {
+    let Some(mut chain) = Chain::read(tx, contract)? else {
+        return Ok(());
+    };
+    let link = Link {
+        result: Some(vec![contract.to_owned(), id.to_owned()]),
+        ..Link::default()
+    };
+    chain.append_disclosure(tx, context, link).map(drop)
+}
+
+/// Returns the 503 `AwaitingOwner` error if a countersigner has not signed the link that stored a result.
+///
+/// # Errors
+/// 500 if a record is invalid.
+pub(crate) fn result_obstacle(tx: &mut Tx, contract: &str, id: &str) -> Result<Option<ApiError>> {
+    let Some(chain) = Chain::read(tx, contract)? else {
+        return Ok(None);
+    };
+    let unsigned = chain.links_from(tx, chain.signed_by_all() + 1)?;
+    let mut own = unsigned.iter().rev();
+    let link = own.find(|link| link.result.as_ref().is_some_and(|result| *result == [contract, id]));
+    Ok(link.map(|link| chain.awaiting(link.position.count)))
+}
+
+/// Returns whether the contract has countersigners.
+pub(crate) fn is_countersigned(tx: &mut Tx, contract: &str) -> Result<bool> {
+    Ok(Chain::read(tx, contract)?.is_some())
+}
+
+/// Like [`result_obstacle`], but returns the obstacle as an error.
+pub(crate) fn require_signed_result(tx: &mut Tx, contract: &str, id: &str) -> Result {
+    result_obstacle(tx, contract, id)?.map_or(Ok(()), Err)
+}

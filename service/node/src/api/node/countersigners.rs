@@ -1,0 +1,52 @@
+//! The endpoint that countersigners poll.
+
+use std::time::Duration;
+
+use handler::Request;
+use protocol::countersigning::{CHAIN_LENGTHS, ChainQuery, ChainStatus};
+use schemars::JsonSchema;
+use serde::Serialize;
+use serde_json::Value;
+use tokio::time::Instant;
+
+use super::restart::seen_transaction;
+use crate::api::{
+    context::{json, with_tx_id},
+    routes::{HandlerFuture, WaitingRequest},
+};
+
+/// How long a poll waits for a new link.
+const POLL_WAIT: Duration = Duration::from_secs(4);
+
+/// The chains of all contracts that have countersigners.
+#[derive(Debug, Serialize, JsonSchema)]
+pub(crate) struct Chains {
+    value: Vec<ChainStatus>,
+    /// `{transactionId, receipt}` for the query's `seen`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    seen: Option<Value>,
+}
+
+/// `POST /app/countersigners`. The chains and the receipt come in one response, so that they describe the same copy.
+pub(crate) fn countersigners(request: WaitingRequest<'_>) -> HandlerFuture<'_> {
+    Box::pin(async move {
+        let context = request.context;
+        application::authorise(&mut context.committed_tx(), &request.caller)?;
+        let query = Request::<ChainQuery>::from(request.input).read()?;
+        let seen = match seen_transaction(context, request.input, query.seen.as_deref()).await? {
+            Ok(seen) => seen,
+            Err(pending) => return Ok(pending),
+        };
+        if let Some(after) = query.after {
+            let deadline = Instant::now() + POLL_WAIT;
+            context
+                .service
+                .executor()
+                .wait_for_change(CHAIN_LENGTHS, after, deadline)
+                .await;
+        }
+        let mut tx = context.committed_tx();
+        let value = application::countersigning::status(&mut tx, &request.caller, &query.withdrawals)?;
+        with_tx_id(json(&Chains { value, seen }).untyped(), &tx)
+    })
+}

@@ -1,0 +1,358 @@
+//! Tests that an owner's limits and withdrawals hold in all copies of the service if the owner countersigns (D153).
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use client::countersigning::Verdict;
+use client::{AccessWithdrawal, PinPolicy, Profile, Profiles, Service};
+use serde_json::Value;
+use suites::study::{self, CONTRACT, path};
+use suites::{ApiResponse, CleanRoom, Member, SeededRng, action, audit_report, recompute};
+
+use super::*;
+use crate::sidecar::place::Sidecar;
+
+/// The limit on tokens, and the number of answers that the budget pays for.
+const LIMIT: usize = 2;
+const MAX_COPIES: usize = 5;
+
+/// How long the host waits for a response before it tries something else.
+const PATIENCE: Duration = Duration::from_millis(300);
+
+/// The first member asks and reviews, and the second owns the data.
+struct Study {
+    directory: PathBuf,
+    keys: KeyFolder,
+    consortium: Consortium,
+    room: CleanRoom,
+    digest: String,
+    /// The original service, followed by its copies.
+    nodes: Vec<Node>,
+}
+
+impl Study {
+    async fn start(name: &str) -> Result<Self> {
+        let directory = scratch(name)?;
+        let keys = KeyFolder::generate(&directory.join("keys"))?;
+        let consortium = Consortium::from_keys(&keys)?;
+        let mut node = Node::prepare(&directory.join("node"), keys.path(), Settings::on_free_port()?)?;
+        node.start().await?;
+        consortium.activate_and_open(&node).await?;
+        let room = CleanRoom::genuine()?;
+        let mut terms = study::terms(&[&consortium.members[0], &consortium.members[1]], LIMIT as u64);
+        terms["limits"] = json!([{"kind": "token", "most": LIMIT}]);
+        let digest = study::agree(&node, &consortium, &room, &terms).await?;
+        let issuer = [
+            action("enable_oidc_issuer", &json!({"kid": "key"})),
+            action("set_oidc_issuer_url", &json!({"issuer_url": "https://issuer.example"})),
+        ];
+        let api = node.api(Some(consortium.first()))?;
+        consortium.pass(&api, &issuer).await?;
+        api.post("/app/oidc/generateSigningKey").await?.expect_status(200)?;
+        study::provide_countersigned(&node, &consortium.members[1], &directory.join("server"))?;
+        Ok(Self {
+            directory,
+            keys,
+            consortium,
+            room,
+            digest,
+            nodes: vec![node],
+        })
+    }
+
+    fn owner(&self) -> &Member {
+        &self.consortium.members[1]
+    }
+
+    fn cgs(&self, machine: &str, arguments: &[&str]) -> Result<suites::ProgramOutput> {
+        cgs(&self.directory.join(machine), arguments)
+    }
+
+    async fn fork(&mut self, of: usize) -> Result<()> {
+        let directory = self.directory.join(format!("copy-{}", self.nodes.len()));
+        let node = &self.nodes[of];
+        node.run_while_suspended(|| copy_directory(node.directory(), &directory))?;
+        let mut copy = Node::prepare(&directory, self.keys.path(), Settings::on_free_port()?)?;
+        copy.start().await?;
+        self.nodes.push(copy);
+        Ok(())
+    }
+
+    /// Connects the countersigning profile to a copy. Its pinned receipt is removed, so that only countersigning protects it.
+    async fn connect(&self, copy: usize) -> Result<Service> {
+        let directory = self.directory.join("server");
+        let profiles = Profiles::in_directory(directory.clone());
+        let mut profile: Profile = profiles.load("owner")?;
+        profile.url = self.nodes[copy].url();
+        profiles.replace("owner", &profile)?;
+        for file in ["pin.json", "custody.json"].map(|name| directory.join("owner").join(name)) {
+            if file.exists() {
+                std::fs::remove_file(file)?;
+            }
+        }
+        Ok(Service::open(&profiles, "owner", PinPolicy::Enforce).await?)
+    }
+
+    async fn countersign(&self, copy: usize) -> Result<Option<Verdict>> {
+        let round = self.connect(copy).await?.countersign(None).await?;
+        Ok(round.verdicts.first().map(|(_, verdict)| *verdict))
+    }
+
+    async fn post(&self, copy: usize, caller: Option<&Member>, rest: &str, body: &Value) -> Result<ApiResponse> {
+        self.nodes[copy].api(caller)?.post_json(&path(rest), body).await
+    }
+
+    /// Returns the response if it is a success and comes soon.
+    async fn try_post(&self, copy: usize, caller: Option<&Member>, rest: &str, body: &Value) -> Result<Option<Value>> {
+        let answer = tokio::time::timeout(PATIENCE, self.post(copy, caller, rest, body)).await;
+        let answer = answer.ok().transpose()?.filter(|answer| answer.status == 200);
+        answer.map(|answer| answer.json()).transpose()
+    }
+
+    async fn ask(&self, copy: usize, id: &str) -> Result<ApiResponse> {
+        let asker = self.consortium.first();
+        let body = study::question(asker, id, &self.digest, 0)?;
+        self.nodes[copy]
+            .api(Some(asker))?
+            .put(&path(&format!("questions/{id}")), &body)
+            .await
+    }
+
+    async fn answer(&self, copy: usize, id: &str) -> Result<ApiResponse> {
+        let content = STANDARD.encode(format!("{:<1024}", json!({"people": 390 + copy}).to_string()));
+        let body = self.room.full_request(&json!({ "content": content }))?;
+        self.post(copy, None, &format!("questions/{id}/answer"), &body).await
+    }
+
+    fn key_path(&self) -> String {
+        format!("secrets/{}_rows", self.owner().id)
+    }
+
+    fn assert_audits_pass(&self, copy: usize) -> Result<()> {
+        let node = &self.nodes[copy];
+        node.run_while_suspended(|| {
+            recompute(&node.ledger(), &[])?.expect_success("recompute.mjs")?;
+            let file = node.directory().join("report.json").display().to_string();
+            let audited = audit_report(&node.ledger(), &node.service_certificate(), &["--file", &file])?;
+            audited.expect_success("cgs audit report").map(drop)
+        })
+    }
+}
+
+fn token_path(id: &str) -> String {
+    format!("oauth/token?iat=1&exp=2&jti={id}&sub={CONTRACT}&tid=t&aud=a")
+}
+
+/// What the host has obtained from all copies together.
+#[derive(Debug, Default)]
+struct Disclosed {
+    tokens: BTreeSet<String>,
+    /// The shares of the results that the asker could read.
+    answers: BTreeSet<String>,
+}
+
+impl Disclosed {
+    /// Tries one step of a token's request and of a query on a copy, before and after offering the copy for signing.
+    async fn try_step(&mut self, study: &Study, copy: usize, id: &str, is_answer: bool) -> Result<()> {
+        let asker = Some(study.consortium.first());
+        for has_signed in [false, true] {
+            if has_signed {
+                study.countersign(copy).await?;
+            }
+            if is_answer {
+                study.answer(copy, id).await?;
+                let review = study
+                    .try_post(copy, asker, &format!("results/{id}/review"), &json!({}))
+                    .await?;
+                self.answers.extend(review.map(|share| share.to_string()));
+            } else {
+                study.ask(copy, id).await?;
+                let begin = (format!("questions/{id}/begin"), study.room.full_request(&json!({}))?);
+                let token = (token_path(id), study.room.request());
+                let (token, _) = tokio::try_join!(
+                    study.try_post(copy, None, &token.0, &token.1),
+                    study.try_post(copy, None, &begin.0, &begin.1)
+                )?;
+                self.tokens.extend(token.map(|_| id.to_owned()));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// A property test. The host copies the service before releases, between charges and their answers, and around a
+/// withdrawal, and then offers each copy to the owner in a random order.
+#[tokio::test]
+async fn d153_limits_and_withdrawals_hold_over_all_copies() -> Result<()> {
+    let mut random = SeededRng::roll()?;
+    for number in 0..std::env::var("CGS_HISTORIES").map_or(Ok(1), |count| count.parse())? {
+        let mut study = Study::start(&format!("countersigning-{number}")).await?;
+        let mut below = |end: usize| usize::try_from(random.below(end as u64)).unwrap_or_default();
+        let mut disclosed = Disclosed::default();
+        for round in 0..=LIMIT {
+            for is_answer in [false, true] {
+                if study.nodes.len() < MAX_COPIES - 1 && (round == 0 || below(2) == 0) {
+                    study.fork(below(study.nodes.len())).await?;
+                }
+                let first = below(study.nodes.len());
+                for copy in (first..study.nodes.len()).chain(0..first) {
+                    // Copies from before the charge start queries of their own.
+                    let id = format!("query-{round}");
+                    disclosed.try_step(&study, copy, &id, is_answer).await?;
+                    if !is_answer {
+                        let token = format!("token-{round}-{copy}");
+                        study
+                            .try_post(copy, None, &token_path(&token), &study.room.request())
+                            .await?;
+                        study.countersign(copy).await?;
+                        let sent = study
+                            .try_post(copy, None, &token_path(&token), &study.room.request())
+                            .await?;
+                        disclosed.tokens.extend(sent.map(|_| token));
+                    }
+                }
+            }
+        }
+        assert!(
+            disclosed.tokens.len() <= LIMIT && disclosed.answers.len() <= LIMIT,
+            "{disclosed:?}"
+        );
+
+        // Exactly one history is still alive. It gets a request just before a withdrawal, which the host may block.
+        let request = study.room.full_request(&json!({}))?;
+        let mut alive = Vec::new();
+        for copy in 0..study.nodes.len() {
+            let verdict = study.countersign(copy).await?;
+            alive.extend((!matches!(verdict, Some(Verdict::Diverged { .. }))).then_some(copy));
+        }
+        let alive = *alive.last().ok_or("no copy is left")?;
+        let waiting = study.post(alive, None, &study.key_path(), &request).await?;
+        assert_eq!(waiting.json()?["error"]["code"], "AwaitingOwner");
+        study.fork(alive).await?;
+        let withdrawal = match below(2) {
+            0 => AccessWithdrawal::contract(CONTRACT),
+            _ => AccessWithdrawal::secret(CONTRACT, "rows"),
+        };
+        Profiles::in_directory(study.directory.join("server")).keep_withdrawal("owner", None, &withdrawal)?;
+        if below(2) == 0 {
+            study.connect(alive).await?.withdraw_access(&[withdrawal]).await?;
+        }
+        for copy in (0..study.nodes.len()).rev() {
+            for _ in 0..2 {
+                assert_eq!(study.try_post(copy, None, &study.key_path(), &request).await?, None);
+                study.countersign(copy).await?;
+            }
+        }
+        study.assert_audits_pass(alive)?;
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn d153_requests_wait_for_the_owner_and_are_counted_once() -> Result<()> {
+    let study = Study::start("countersigning-waits").await?;
+    let asker = Some(study.consortium.first());
+    let sidecar = Sidecar::start(&study.nodes[0], "sidecar", &["--contract", CONTRACT])?;
+    let token = format!("/oauth/token?sub={CONTRACT}&tenantId=t&aud=a");
+    for _ in 0..2 {
+        let waiting = sidecar.post(&token)?.json(503)?;
+        assert!(waiting["error"]["code"] == "AwaitingOwner" && waiting.to_string().contains(&study.owner().id));
+    }
+    // A query is not charged while the owner is offline.
+    study.ask(0, "query").await?.expect_status(200)?;
+    let begin = study.room.full_request(&json!({}))?;
+    assert_eq!(study.try_post(0, None, "questions/query/begin", &begin).await?, None);
+    let api = study.nodes[0].api(asker)?;
+    assert_eq!(api.get(&path("questions/query")).await?.json()?["state"], "Asked");
+    let status = study.cgs("server", &["status"])?;
+    assert!(
+        status.stderr.contains("study waits for your countersignature"),
+        "{status:?}"
+    );
+
+    let agent = study::start_agent(&study.directory.join("server"))?;
+    let is_issued = (0..20).any(|_| sidecar.post(&token).is_ok_and(|answer| answer.json(200).is_ok()));
+    assert!(is_issued);
+    assert_eq!(api.get(&path("terms")).await?.json()?["left"], json!([LIMIT - 1]));
+    study
+        .post(0, None, "questions/query/begin", &begin)
+        .await?
+        .expect_status(200)?;
+    let key = study
+        .post(0, None, &study.key_path(), &begin)
+        .await?
+        .expect_status(200)?;
+    assert!(study.room.unwrap(&key)?.contains("AGE-SECRET-KEY"));
+    let idle = api.get(&path("terms")).await?.transaction;
+    tokio::time::sleep(Duration::from_secs(5)).await;
+    let signatures = |id: Option<String>| id.and_then(|id| id.parse::<client::TxId>().ok()).map(|id| id.seqno);
+    let later = api.get(&path("terms")).await?.transaction;
+    assert!(
+        signatures(later) <= signatures(idle).map(|seqno| seqno + 1),
+        "an idle agent has written"
+    );
+    drop(agent);
+
+    study.answer(0, "query").await?.expect_status(200)?;
+    for route in ["results/query", "results/query/review"] {
+        assert_eq!(study.try_post(0, asker, route, &json!({})).await?, None, "{route}");
+    }
+    let reviewed = study.cgs("server", &["review"])?;
+    assert!(reviewed.stderr.contains("countersigning"), "{reviewed:?}");
+    study
+        .post(0, asker, "results/query/review", &json!({}))
+        .await?
+        .expect_status(200)?;
+    study.assert_audits_pass(0)
+}
+
+#[tokio::test]
+async fn d153_withdrawal_is_complete_only_once_the_countersigning_profile_has_it() -> Result<()> {
+    let mut study = Study::start("countersigning-withdraws").await?;
+    let laptop = study.directory.join("laptop");
+    study.nodes[0]
+        .log_in(&laptop, "owner", study.owner(), &[])?
+        .expect_success("cgs login")?;
+    let file = study.directory.join("server/rows.txt").display().to_string();
+    let store = laptop.display().to_string();
+    let again = [
+        "data",
+        "provide",
+        CONTRACT,
+        &file,
+        "--raw",
+        "--name",
+        "more",
+        "--to",
+        &store,
+        "--countersign",
+    ];
+    assert!(
+        study
+            .cgs("laptop", &again)?
+            .stderr
+            .contains("another profile countersigns")
+    );
+
+    let withdraw = ["consent", "withdraw", CONTRACT];
+    let unseen = study.cgs("laptop", &withdraw)?;
+    assert!(unseen.code != 0 && unseen.stderr.contains("new contract"), "{unseen:?}");
+    let agent = study::start_agent(&study.directory.join("server"))?;
+    let is_complete = |output: suites::ProgramOutput| output.code == 0 && output.stderr.contains("in every copy");
+    assert!((0..5).any(|_| study.cgs("laptop", &withdraw).is_ok_and(is_complete)));
+    drop(agent);
+    study
+        .cgs("laptop", &["consent", "give", CONTRACT])?
+        .expect_success("cgs consent give")?;
+    study.assert_audits_pass(0)?;
+
+    study.nodes[0].kill()?;
+    study.cgs("server", &withdraw)?.expect_success("cgs consent withdraw")?;
+    assert_ne!(study.cgs("laptop", &withdraw)?.code, 0);
+    study.nodes[0].start().await?;
+    let request = study.room.full_request(&json!({}))?;
+    let waiting = study.post(0, None, &study.key_path(), &request).await?;
+    assert_eq!(waiting.json()?["error"]["code"], "AwaitingOwner");
+    assert_eq!(study.countersign(0).await?, Some(Verdict::Withdrawn));
+    Ok(())
+}
