@@ -6,22 +6,29 @@ import socket
 import threading
 import time
 from contextlib import suppress
-from queue import SimpleQueue
-from typing import TYPE_CHECKING
+from pathlib import Path
 
 from organisations import HOST, PATIENTS, TRUST, Organisation, partners
 
-if TYPE_CHECKING:
-    from pathlib import Path
-
-#: Long enough for requests that do not depend on each other to be sent before the first response arrives.
+#: How long the client and the node must both have been silent before the relay delivers the responses.
 DELAY_SECONDS = 0.1
+POLL_SECONDS = 0.01
+
+
+def is_working(process: int) -> bool:
+    """Returns whether a thread of the process is running, or is waiting for a processor or the disk."""
+    states = []
+    for stat in Path(f"/proc/{process}/task").glob("*/stat"):
+        with suppress(OSError):
+            states.append(stat.read_text().rpartition(") ")[2][:1])
+    return "R" in states or "D" in states
 
 
 class Relay:
     """Delays the node's responses. Data from the client is one round trip later than any response that it has received.
 
-    Unlike the elapsed time, this count does not depend on the machine's speed. It includes the TLS handshakes.
+    Responses are held until the client has nothing left to do, so that a busy machine cannot make a request look like
+    the consequence of an unrelated response. The count includes the TLS handshakes.
     """
 
     def __init__(self, node: str) -> None:
@@ -30,44 +37,60 @@ class Relay:
         self.listener = socket.create_server(("127.0.0.1", 0))
         self.url = f"https://127.0.0.1:{self.listener.getsockname()[1]}"
         self.sent = self.received = 0
-        threading.Thread(target=self.accept, daemon=True).start()
+        self.member: Organisation | None = None
+        self.active_at = time.monotonic()
+        self.waiting: list[tuple[socket.socket, bytes]] = []
+        self.lock = threading.Lock()
+        for work in (self.accept, self.deliver):
+            threading.Thread(target=work, daemon=True).start()
 
     def accept(self) -> None:
         with suppress(OSError):
             while True:
                 client = self.listener.accept()[0]
                 node = socket.create_connection(self.node)
-                responses: SimpleQueue[tuple[float, int, bytes]] = SimpleQueue()
-                for work, ends in (
-                    (self.forward, (client, node)),
-                    (self.collect, (node, responses)),
-                    (self.deliver, (responses, client)),
-                ):
-                    threading.Thread(target=work, args=ends, daemon=True).start()
+                for work in (self.forward, self.collect):
+                    threading.Thread(target=work, args=(client, node), daemon=True).start()
 
     def forward(self, client: socket.socket, node: socket.socket) -> None:
         with suppress(OSError):
             while data := client.recv(1 << 20):
-                self.sent = self.received + 1
+                with self.lock:
+                    self.sent = self.received + 1
+                    self.active_at = time.monotonic()
                 node.sendall(data)
             node.shutdown(socket.SHUT_RDWR)
 
-    def collect(self, node: socket.socket, responses: SimpleQueue[tuple[float, int, bytes]]) -> None:
+    def collect(self, client: socket.socket, node: socket.socket) -> None:
         with node, suppress(OSError):
             while data := node.recv(1 << 20):
-                responses.put((time.monotonic() + DELAY_SECONDS, self.sent, data))
-        responses.put((0, 0, b""))
+                self.hold(client, data)
+        self.hold(client, b"")
 
-    def deliver(self, responses: SimpleQueue[tuple[float, int, bytes]], client: socket.socket) -> None:
-        with client, suppress(OSError):
-            for due, round_trip, data in iter(responses.get, (0, 0, b"")):
-                time.sleep(max(0, due - time.monotonic()))
-                self.received = max(self.received, round_trip)
-                client.sendall(data)
+    def hold(self, client: socket.socket, data: bytes) -> None:
+        with self.lock:
+            self.waiting.append((client, data))
+            self.active_at = time.monotonic()
+
+    def deliver(self) -> None:
+        while self.listener.fileno() >= 0:
+            time.sleep(POLL_SECONDS)
+            member = self.member
+            with self.lock, suppress(OSError):
+                if member is not None and is_working(member.started[-1].pid):
+                    self.active_at = max(self.active_at, time.monotonic() - DELAY_SECONDS + 3 * POLL_SECONDS)
+                while self.waiting and time.monotonic() >= self.active_at + DELAY_SECONDS:
+                    client, data = self.waiting.pop(0)
+                    if data:
+                        self.received = self.sent
+                        client.sendall(data)
+                    else:
+                        client.close()
 
     def count(self, member: Organisation, command: str) -> int:
         time.sleep(2 * DELAY_SECONDS)
         self.sent = self.received = 0
+        self.member = member
         member.run(command)
         return self.received
 

@@ -46,6 +46,10 @@ pub async fn with_countersigning<T>(is_required: bool, requests: impl Future<Out
     IS_REQUIRED.scope(is_required, requests).await
 }
 
+fn is_required() -> bool {
+    IS_REQUIRED.try_with(|is_required| *is_required).unwrap_or(false)
+}
+
 /// The outcome of [`Service::countersign`].
 #[derive(Debug, Clone, Default)]
 #[non_exhaustive]
@@ -58,9 +62,9 @@ pub struct Round {
     diverged: Vec<(String, Position)>,
 }
 
-/// The response to a countersigner's withdrawal.
+/// The response to a countersigner's deposit or withdrawal.
 #[derive(Deserialize)]
-struct RecordedWithdrawal {
+struct RecordedLink {
     link: Position,
 }
 
@@ -128,6 +132,13 @@ impl Service {
         Ok(state.is_some_and(|state| state.contracts().next().is_some()))
     }
 
+    /// Returns whether this profile countersigns a contract, or is about to with the current deposit.
+    #[must_use]
+    pub fn countersigns(&self, contract: &str) -> bool {
+        let state = self.countersigning_file().and_then(|file| file.read().ok());
+        is_required() || state.is_some_and(|state| state.first_contract(contract).is_some())
+    }
+
     /// Countersigns whatever waits for this profile, and sends no request if it countersigns no contract. With `after`,
     /// first waits a few seconds for a disclosure after that transaction.
     ///
@@ -182,8 +193,32 @@ impl Service {
     /// client has seen the caller's countersignature for it.
     #[must_use]
     pub fn holds_everywhere(&self, withdrawal: &AccessWithdrawal) -> bool {
+        self.enforces(withdrawal) || self.countersigned_withdrawals().contains(withdrawal)
+    }
+
+    fn enforces(&self, withdrawal: &AccessWithdrawal) -> bool {
         let state = self.countersigning_file().and_then(|file| file.read().ok());
-        state.is_some_and(|state| state.enforces(withdrawal)) || self.countersigned_withdrawals().contains(withdrawal)
+        state.is_some_and(|state| state.enforces(withdrawal))
+    }
+
+    /// Stops enforcing the first `decisions` to withdraw something, which `answer` has granted again.
+    pub(crate) async fn lift_withdrawal(
+        &self,
+        withdrawal: &AccessWithdrawal,
+        decisions: u64,
+        answer: &Answer,
+    ) -> Result<()> {
+        let Some(file) = self.countersigning_file() else {
+            return Ok(());
+        };
+        match serde_json::from_slice(&answer.body) {
+            Ok(RecordedLink { link }) if self.enforces(withdrawal) => {
+                file.grant(withdrawal, decisions, Some((&link, &self.countersigners().await?)))?;
+                drop(self.countersign(None).await);
+                Ok(())
+            }
+            _ => file.grant(withdrawal, decisions, None),
+        }
     }
 
     async fn send_checkpoint(&self, contract: &str, checkpoint: &Checkpoint) -> Result<()> {
@@ -221,7 +256,7 @@ impl Service {
     /// Returns the nomination that a secret for `contract` must carry, if any. The profile records it first, so that it
     /// countersigns even if the deposit's response is lost.
     pub(crate) async fn prepare_nomination(&self, contract: &str) -> Result<Option<PreparedNomination>> {
-        let is_required = IS_REQUIRED.try_with(|is_required| *is_required).unwrap_or(false);
+        let is_required = is_required();
         if !is_required && !self.is_countersigner()? {
             return Ok(None);
         }
@@ -232,8 +267,17 @@ impl Service {
         let lineage = match known {
             Some(first) => vec![first],
             None => match self.lineage(contract).await {
-                // A secret can be stored before its contract is accepted.
-                Err(ClientError::Refused { status: 404, .. }) if !is_required => return Ok(None),
+                // The host could be hiding that the contract replaces one which this profile countersigns.
+                Err(ClientError::Refused { status: 404, code, .. }) if !is_required => {
+                    return Err(ClientError::Refused {
+                        status: 404,
+                        code,
+                        message: format!(
+                            "Nothing was stored, because contract '{contract}' has not been accepted. A profile that \
+                             countersigns stores secrets only under accepted contracts."
+                        ),
+                    });
+                }
                 lineage => lineage?,
             },
         };
@@ -277,10 +321,10 @@ impl Service {
     /// # Errors
     /// 503 `AwaitingOwner` if the caller countersigns from another profile, which has not signed the withdrawal.
     pub(crate) async fn confirm_withdrawal(&self, withdrawal: &AccessWithdrawal, answer: &Answer) -> Result<()> {
-        let Ok(RecordedWithdrawal { link }) = serde_json::from_slice(&answer.body) else {
+        let Ok(RecordedLink { link }) = serde_json::from_slice(&answer.body) else {
             return Ok(());
         };
-        if self.holds_everywhere(withdrawal) {
+        if self.enforces(withdrawal) {
             // This only tells the caller's other profiles.
             if let Err(why) = self.countersign(None).await {
                 tracing::debug!(%why, "the withdrawal has not been countersigned");

@@ -59,7 +59,7 @@ impl Profiles {
     /// # Errors
     /// See [`Self::pending_withdrawals`].
     pub fn discard_withdrawal(&self, name: &str, withdrawal: &AccessWithdrawal) -> Result<()> {
-        self.countersigning_file(name)?.undo(withdrawal, 1)?;
+        self.countersigning_file(name)?.discard(withdrawal)?;
         self.withdrawal_file(name)?
             .remove(|kept| kept.withdrawal == *withdrawal)
     }
@@ -160,7 +160,7 @@ impl Service {
             let decisions = file.read()?.decisions(&withdrawal);
             let answer = grant.await?;
             if answer.status < 300 && decisions > 0 {
-                file.undo(&withdrawal, decisions)?;
+                Box::pin(self.lift_withdrawal(&withdrawal, decisions, &answer)).await?;
             }
             Ok(answer)
         };
@@ -258,6 +258,7 @@ impl Service {
     /// A profile that cannot be written must not stop a withdrawal, so only an invalid ID is an error.
     fn keep_withdrawal(&self, withdrawal: &AccessWithdrawal) -> Result<PendingWithdrawal> {
         let entry = PendingWithdrawal::new(withdrawal, self.calling_member())?;
+        self.countersigned_withdrawals().retain(|earlier| earlier != withdrawal);
         let enforced = self.countersigning_file().map(|file| file.withdraw(withdrawal));
         let kept = self.withdrawal_file().map(|file| file.add(&entry));
         if let Some(why) = enforced.into_iter().chain(kept).find_map(Result::err) {

@@ -215,6 +215,22 @@ def test_output_survives_an_outage_without_a_second_execution(setup, monkeypatch
     assert (setup.manifest(run)["outcome"], setup.events("run")) == ("succeeded", [run])
 
 
+@pytest.mark.parametrize(("owner", "name"), [(CleanRoom, "open"), (Question, "begin")])
+def test_run_keeps_its_lease_while_it_waits_for_a_countersignature(setup, monkeypatch, owner, name):
+    send = getattr(owner, name)
+
+    def withheld(*_arguments, **_options):
+        monkeypatch.setattr(owner, name, send)
+        raise Unavailable("AwaitingOwner", "The request waits")
+
+    monkeypatch.setattr(owner, name, withheld)
+    monkeypatch.setattr(Question, "release", lambda *_: pytest.fail("the lease was released"))
+    setup.approve()
+    run = setup.fake.ask(NAME)
+    setup.serve()
+    assert (setup.manifest(run)["outcome"], setup.events("run")) == ("succeeded", [run])
+
+
 def test_run_waits_uncounted_for_an_output_directory_and_for_space(setup):
     # No test machine has an exbibyte free.
     setup.approve(store=HOST)["job"]["limits"]["outputKiB"] = 1 << 50

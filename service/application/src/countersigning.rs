@@ -42,7 +42,8 @@ const MAX_REQUEST_BYTES: usize = 4096;
 const MAX_WITHDRAWALS: usize = 4096;
 
 /// Makes the caller a countersigner of the contract's lineage, in the transaction that stores its deposit. Only a party
-/// can do so, because a countersigner can stop the contract.
+/// can do so, because a countersigner can stop the contract. Returns the deposit's link, which ties the profile to a copy
+/// that has the new secret.
 ///
 /// # Errors
 /// 400 `InvalidInput`, `ContractNotAccepted` or `UpgradeIncomplete`; 403 `CallerNotAuthorized` or `NotParty`; 409
@@ -53,7 +54,7 @@ pub(crate) fn nominate(
     contract: &str,
     request: &Value,
     context: &AttestedContext,
-) -> Result {
+) -> Result<Position> {
     require_level(tx, LEVEL, "countersigning")?;
     require_active_member(tx, caller)?;
     if !tx.has(ACCEPTED_CONTRACTS, contract.as_bytes()) {
@@ -73,22 +74,22 @@ pub(crate) fn nominate(
         .signer_id(tx, &caller.id)?
         .and_then(|id| chain.countersigners().get(&id))
     {
-        Some(known) if known.public_key == countersigner.public_key => Ok(()),
+        Some(known) if known.public_key == countersigner.public_key => {}
         Some(_) => {
             let message = format!(
                 "Nothing was stored, because another profile countersigns for you under contract '{contract}'. Provide \
                  the data from that profile. If it is lost, withdraw your consent, and agree on a new contract that does \
                  not replace this one."
             );
-            Err(ApiError::new(409, codes::COUNTERSIGNER_EXISTS, message))
+            return Err(ApiError::new(409, codes::COUNTERSIGNER_EXISTS, message));
         }
-        None if chain.has_key(&countersigner.public_key) => Err(invalid("Another member countersigns with this key.")),
-        None => {
-            chain.add_countersigner(tx, &caller.id, countersigner);
-            let event = chain::unique_event(tx, context);
-            chain.append(tx, &*event, Link::default()).map(drop)
+        None if chain.has_key(&countersigner.public_key) => {
+            return Err(invalid("Another member countersigns with this key."));
         }
+        None => chain.add_countersigner(tx, &caller.id, countersigner),
     }
+    let event = chain::unique_event(tx, context);
+    chain.append(tx, &*event, Link::default())
 }
 
 /// Verifies a member's signed [`Nomination`] for the lineage that starts with `contract`, and returns the key.
@@ -124,12 +125,7 @@ pub fn post_checkpoint(tx: &mut Tx, caller: &Caller, request: Request<'_, Checkp
 ///
 /// # Errors
 /// 500 if a record is invalid.
-pub(crate) fn note_withdrawal(
-    tx: &mut Tx,
-    caller: &Caller,
-    contract: &str,
-    item: &ConsentItem,
-) -> Result<Option<Position>> {
+pub(crate) fn note_withdrawal(tx: &mut Tx, caller: &Caller, contract: &str) -> Result<Option<Position>> {
     let Some(mut chain) = Chain::read(tx, contract)? else {
         return Ok(None);
     };
@@ -140,7 +136,9 @@ pub(crate) fn note_withdrawal(
         withdrawn_by: Some(caller.id.clone()),
         ..Link::default()
     };
-    let position = chain.append(tx, json!([caller.id, item]).to_string().as_bytes(), link)?;
+    // An old copy must not be able to repeat a link that the caller has countersigned for an earlier withdrawal.
+    let event = crypto::random_bytes::<32>().map_err(ApiError::internal)?;
+    let position = chain.append(tx, &event, link)?;
     tx.put(
         LAST_WITHDRAWALS,
         format!("{signer}.{}", chain.contract()),

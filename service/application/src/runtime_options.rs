@@ -116,7 +116,7 @@ fn set_contract_status(tx: &mut Tx, caller: &Caller, input: &Input, enabled: boo
     let link = if enabled {
         None
     } else {
-        countersigning::note_withdrawal(tx, caller, contract, &ConsentItem::Execution)?
+        countersigning::note_withdrawal(tx, caller, contract)?
     };
     Ok(countersigning::consent_response(link))
 }
@@ -420,7 +420,7 @@ fn set_document_status(tx: &mut Tx, caller: &Caller, input: &Input, enabled: boo
     let link = if enabled {
         None
     } else {
-        countersigning::note_withdrawal(tx, caller, contract_of(&accepted), &item)?
+        countersigning::note_withdrawal(tx, caller, contract_of(&accepted))?
     };
     if enabled {
         let what = format!("You withdrew your consent to document {document}");

@@ -66,7 +66,7 @@ pub struct SecretReference {
     /// Present if trusted hosts, which have no TEE, may also receive the secret.
     #[serde(skip_serializing_if = "Option::is_none")]
     allow_trusted_host: Option<bool>,
-    /// After a countersigner's deletion, the link that its key must sign before the deletion holds in every copy.
+    /// After a countersigner's deposit or deletion, the link that its key must sign before the change holds in every copy.
     #[serde(skip_serializing_if = "Option::is_none")]
     link: Option<protocol::countersigning::Position>,
 }
@@ -156,9 +156,10 @@ pub fn put_secret(
     };
     let name = input.param("secretName");
     let signed = deposit.signature(tx, caller, &input, ConsentItem::Secret { name: name.to_owned() })?;
-    if let Some(nomination) = &deposit.countersigner {
-        countersigning::nominate(tx, caller, contract, nomination, context)?;
-    }
+    let link = match &deposit.countersigner {
+        Some(nomination) => Some(countersigning::nominate(tx, caller, contract, nomination, context)?),
+        None => None,
+    };
     let DepositRequest { body, conditions, .. } = deposit;
     let if_absent = body.get("valueIfAbsent");
     let value = value(if_absent.or(body.get("value")))?;
@@ -188,7 +189,11 @@ pub fn put_secret(
     } else {
         check_custody(tx, &request.conditions)?;
     }
-    Ok(Output::from_body(&SecretReference::with_permission(id, wanted.allows_trusted_host))?.into())
+    let reference = SecretReference {
+        link,
+        ..SecretReference::with_permission(id, wanted.allows_trusted_host)
+    };
+    Ok(Output::from_body(&reference)?.into())
 }
 
 /// The fields of a secret's record other than its value.
@@ -517,7 +522,7 @@ pub fn delete_secret(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Outp
         }
     }
     let item = ConsentItem::Secret { name: name.to_owned() };
-    let link = countersigning::note_withdrawal(tx, caller, contract, &item)?;
+    let link = countersigning::note_withdrawal(tx, caller, contract)?;
     // A countersigner repeats a deletion until its key has signed it.
     if !is_found && (link.is_none() || !is_deleted(tx, contract, &id)?) {
         return Err(not_found(&id));

@@ -125,7 +125,8 @@ pub fn provide<'a>(
     content: Content,
     owner: &'a Owner<'a>,
 ) -> BoxFuture<'a, Result<Provided>> {
-    Box::pin(async move {
+    let is_countersigned = request.is_countersigned;
+    let providing = Box::pin(async move {
         let Request { contract, name, .. } = request;
         let lineage = Lineage::read_current(contract, owner.service).await?;
         let holder = lineage.holders(name, owner)?.first().copied().unwrap_or(contract);
@@ -140,7 +141,7 @@ pub fn provide<'a>(
         if let (Content::Table(table), Some(publication)) = (&content, &publication)
             && table.keeps_key
             // Older copies of the service would release the old key without a countersignature.
-            && !request.is_countersigned
+            && !owner.service.countersigns(contract)
             && !publication.is_pending()
         {
             next.kept_key = next.reusable_key(&journal).await?;
@@ -171,7 +172,8 @@ pub fn provide<'a>(
             missing,
             document: publication.map(|publication| publication.document().to_owned()),
         })
-    })
+    });
+    Box::pin(with_countersigning(is_countersigned, providing))
 }
 
 /// A version whose key service and store have been chosen, and of which nothing has been written yet.
@@ -294,8 +296,7 @@ impl<'a> NextVersion<'a> {
                 None => None,
             };
             if self.kept_key.is_none() {
-                let storing = with_precondition(Some(self.request.read_at), self.services.store(data, self.owner));
-                with_countersigning(self.request.is_countersigned, storing).await?;
+                with_precondition(Some(self.request.read_at), self.services.store(data, self.owner)).await?;
             }
             Ok(proposal)
         };

@@ -26,7 +26,7 @@ const KNOWN_LIMITS: [&str; 5] = [
     "the firmware check covers only AMD-SB-3019. It does not require later fixes such as AMD-SB-3020 (RMPocalypse), \
      the memory alias check (BadRAM) or Microsoft's current utility VM",
     "a host of most nodes can keep a copy of the service that ignores later withdrawals, and counts budgets and key \
-     releases separately. Result review protects you only if that host reads last",
+     releases separately, unless you countersign. Result review protects you only if that host reads last",
     "a second machine of yours, such as an agent, that has not seen your withdrawal can confirm a restart that undoes it",
     "Spark has run only on trusted hosts, never in a TEE",
 ];

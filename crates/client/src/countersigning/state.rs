@@ -21,6 +21,9 @@ use crate::{AccessWithdrawal, Result, files};
 const STATE_FILE: &str = "countersigning.json";
 const KEY_FILE: &str = "countersigning_privk.pem";
 
+/// How far the node's clock may be ahead of this machine's, in seconds.
+const MAX_CLOCK_LEAD: i64 = 300;
+
 /// What a profile has done with the disclosures that waited for it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
@@ -31,6 +34,8 @@ pub enum Verdict {
     Withdrawn,
     /// The contract has expired by this machine's clock.
     Expired,
+    /// The node's clock is ahead of this machine's, so a token or certificate could outlast a later withdrawal.
+    Postdated,
     /// The service lacks disclosures that this profile has signed, so it is another copy or was rolled back.
     Diverged {
         /// The greatest number of key releases, charges and results that it can have lost.
@@ -47,6 +52,9 @@ impl fmt::Display for Verdict {
                  continue, repeat that withdrawal, or give that consent or data again from this profile",
             ),
             Self::Expired => f.write_str("not countersigned, because the contract has expired by this machine's clock"),
+            Self::Postdated => f.write_str(
+                "not countersigned yet, because a request is dated more than five minutes ahead of this machine's clock",
+            ),
             Self::Diverged { lost } => write!(
                 f,
                 "not countersigned, because the service is a copy or was rolled back: it has lost up to {lost} of the key \
@@ -70,8 +78,10 @@ pub(crate) struct State {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 struct KeptWithdrawal {
     withdrawal: AccessWithdrawal,
-    /// How often it was decided, so that a grant whose response comes late does not undo a later decision.
+    /// How often it was decided. This never decreases, so a grant whose response comes late cannot undo a later decision.
     decisions: u64,
+    /// How many of those decisions have been taken back.
+    undone: u64,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -87,25 +97,51 @@ impl State {
     }
 
     pub(crate) fn enforces(&self, withdrawal: &AccessWithdrawal) -> bool {
-        self.first_contract(&withdrawal.contract).is_some() && self.decisions(withdrawal) > 0
+        let kept = self.kept(withdrawal);
+        self.first_contract(&withdrawal.contract).is_some() && kept.decisions > kept.undone
     }
 
     pub(crate) fn decisions(&self, withdrawal: &AccessWithdrawal) -> u64 {
-        let same = self
-            .withdrawals
-            .iter()
-            .filter(|kept| self.is_same(&kept.withdrawal, withdrawal));
-        same.map(|kept| kept.decisions).sum()
+        self.kept(withdrawal).decisions
     }
 
-    fn set_decisions(&mut self, withdrawal: &AccessWithdrawal, decisions: u64) {
+    /// Adds up the entries for a withdrawal, of which there are several if the profile has learnt of a replacement since.
+    fn kept(&self, withdrawal: &AccessWithdrawal) -> KeptWithdrawal {
+        let same = || {
+            let all = self.withdrawals.iter();
+            all.filter(|kept| self.is_same(&kept.withdrawal, withdrawal))
+        };
+        KeptWithdrawal {
+            withdrawal: withdrawal.clone(),
+            decisions: same().map(|kept| kept.decisions).sum(),
+            undone: same().map(|kept| kept.undone).sum(),
+        }
+    }
+
+    fn change_kept(&mut self, withdrawal: &AccessWithdrawal, change: impl FnOnce(&mut KeptWithdrawal)) {
+        let mut changed = self.kept(withdrawal);
+        change(&mut changed);
         let mut others = std::mem::take(&mut self.withdrawals);
         others.retain(|kept| !self.is_same(&kept.withdrawal, withdrawal));
-        others.extend((decisions > 0).then(|| KeptWithdrawal {
-            withdrawal: withdrawal.clone(),
-            decisions,
-        }));
+        others.extend((changed.decisions > 0).then_some(changed));
         self.withdrawals = others;
+    }
+
+    /// Makes the profile follow the copies that contain `link`. Returns false if it already follows another history.
+    fn follow(&mut self, link: &Position, chains: &[ChainStatus]) -> bool {
+        let has = |chain: &ChainStatus, position: &Position| chain.links.iter().any(|link| link.position == *position);
+        let Some(chain) = chains.iter().find(|chain| has(chain, link)) else {
+            return false;
+        };
+        let Some(lineage) = self.lineages.get_mut(&chain.contract_id) else {
+            return false;
+        };
+        match &lineage.position {
+            Some(pinned) if !has(chain, pinned) => return false,
+            Some(pinned) if pinned.count >= link.count => {}
+            _ => lineage.position = Some(link.clone()),
+        }
+        true
     }
 
     /// Returns the withdrawals under their lineages' first contracts, which every copy knows.
@@ -117,7 +153,8 @@ impl State {
                 .clone(),
             item: withdrawal.item.clone(),
         };
-        self.withdrawals.iter().map(|kept| item(&kept.withdrawal)).collect()
+        let in_force = self.withdrawals.iter().filter(|kept| kept.decisions > kept.undone);
+        in_force.map(|kept| item(&kept.withdrawal)).collect()
     }
 
     pub(super) fn first_contract(&self, contract: &str) -> Option<&String> {
@@ -151,13 +188,16 @@ impl State {
             return Some((Verdict::Diverged { lost }, end));
         }
         lineage.contracts.extend(chain.contracts().cloned());
-        let mut unsigned = chain.unsigned_links(&own.member_id).peekable();
-        unsigned.peek()?;
+        let unsigned = || chain.unsigned_links(&own.member_id);
+        unsigned().next()?;
+        let latest = u64::try_from(now + MAX_CLOCK_LEAD).unwrap_or_default() * 1000;
         let has_expired = chain.valid_until.is_some_and(|end| end <= now);
         let verdict = if chain.lacks_withdrawal {
             Verdict::Withdrawn
-        } else if has_expired && unsigned.any(|link| link.withdrawn_by.is_none()) {
+        } else if has_expired && unsigned().any(|link| link.withdrawn_by.is_none()) {
             Verdict::Expired
+        } else if unsigned().any(|link| link.held_since > Some(latest)) {
+            Verdict::Postdated
         } else {
             lineage.position = Some(end.clone());
             Verdict::Signed
@@ -215,13 +255,28 @@ impl StateFile {
 
     /// Keeps a withdrawal, if the profile countersigns anything.
     pub(crate) fn withdraw(&self, withdrawal: &AccessWithdrawal) -> Result<()> {
-        self.update_if_present(|state| state.set_decisions(withdrawal, state.decisions(withdrawal) + 1))
+        self.update_if_present(|state| state.change_kept(withdrawal, |kept| kept.decisions += 1))
     }
 
-    /// Takes back a number of [`State::decisions`].
-    pub(crate) fn undo(&self, withdrawal: &AccessWithdrawal, decisions: u64) -> Result<()> {
+    /// Takes back one decision to withdraw, which has turned out to be invalid.
+    pub(crate) fn discard(&self, withdrawal: &AccessWithdrawal) -> Result<()> {
         self.update_if_present(|state| {
-            state.set_decisions(withdrawal, state.decisions(withdrawal).saturating_sub(decisions));
+            state.change_kept(withdrawal, |kept| kept.undone = kept.decisions.min(kept.undone + 1));
+        })
+    }
+
+    /// Takes back the [`State::decisions`] that preceded a grant. Other copies still have the secret that a deposit has
+    /// replaced, so a deposit counts only if the profile can follow its link in `chains`.
+    pub(super) fn grant(
+        &self,
+        withdrawal: &AccessWithdrawal,
+        decisions: u64,
+        deposit: Option<(&Position, &[ChainStatus])>,
+    ) -> Result<()> {
+        self.update_if_present(|state| {
+            if deposit.is_none_or(|(link, chains)| state.follow(link, chains)) {
+                state.change_kept(withdrawal, |kept| kept.undone = kept.undone.max(decisions));
+            }
         })
     }
 

@@ -26,6 +26,7 @@ pub(super) struct ContractFacts {
     policy: ReleasePolicy,
     contract: Result<Contract>,
     has_voted_for_policy: Result<bool>,
+    is_countersigned: bool,
 }
 
 impl Service {
@@ -69,6 +70,7 @@ impl Service {
         };
         let (contract, has_voted_for_policy) = tokio::join!(self.contract(id), self.has_voted_for_policy(id));
         Ok(Some(ContractFacts {
+            is_countersigned: self.countersigns(id),
             policy,
             contract,
             has_voted_for_policy,
@@ -101,6 +103,7 @@ impl ContractFacts {
             policy,
             contract,
             has_voted_for_policy,
+            is_countersigned,
         }) = facts
         else {
             return Ok(ContractCheck::default());
@@ -154,7 +157,7 @@ impl ContractFacts {
             );
             findings.push(RiskFinding::new(Concern::NoSay, text));
         }
-        if policy.accepted {
+        if policy.accepted && !is_countersigned {
             let terms = policy.terms.as_ref().map(Terms::from_json_lossy);
             let names = Names::new(&survey.members);
             let is_virtual = survey

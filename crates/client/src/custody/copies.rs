@@ -42,6 +42,9 @@ impl Service {
     }
 
     async fn copy_exposure_under(&self, contract: &str, terms: Option<Terms>) -> Result<Option<RiskFinding>> {
+        if self.countersigns(contract) {
+            return Ok(None);
+        }
         let (members, quote) = tokio::try_join!(self.members(), self.quote())?;
         let names = Names::new(&members);
         Ok(exposure(

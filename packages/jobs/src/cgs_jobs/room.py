@@ -71,6 +71,7 @@ TAKEN = ("QuestionClaimed", "QuestionCancelled", "QuestionAnswered")
 STARTING = "RunnersStarting"
 """The code of a report that the parties are shown as progress, and not as an obstacle."""
 SPACE_MISSING = "SpaceMissing"
+AWAITING_OWNER = "AwaitingOwner"
 TOO_SMALL = "The inputs and the output do not fit into the runner's directory. The operator must enlarge it."
 TOO_LITTLE_MEMORY = (
     "The inputs and the job's limits do not fit into the runner's memory. The operator must add memory, or the job "
@@ -255,7 +256,8 @@ class JobRoom:
                     log.warning("run %s is abandoned after %d attempts", question.id, MAX_ATTEMPTS)
                     versions = {one.identifier: one.version for one in job.inputs}
                     record = write_failure(file, job.limits, ABANDONED)
-            answer = build_answer(question.digest, versions, record, despite_outage(store), len(job.private_outputs))
+            stored = despite_outage(lambda: once_countersigned(lease, store))
+            answer = build_answer(question.digest, versions, record, stored, len(job.private_outputs))
         despite_outage(lambda: question.answer(answer))
         self._workspace.forget_attempts(question.id)
         log.info("answered run %s", question.id)
@@ -291,7 +293,7 @@ class JobRoom:
                 return versions, record
         with self._workspace.run_directory() as directory:
             with ExitStack() as files:
-                opened = self._open_inputs(job, files)
+                opened = self._open_inputs(job, files, lease)
                 versions = {one.identifier: str(opened[one].granted_version) for one in job.inputs}
                 self._begin(question, job, lease, versions)
                 try:
@@ -301,7 +303,7 @@ class JobRoom:
             return versions, self._execute(question, job, inputs, archive, lease.checkpoint, sandbox=sandbox)
 
     def _begin(self, question: Question, job: Job, lease: Lease, versions: dict[str, str]) -> None:
-        begin(question, job)
+        once_countersigned(lease, lambda: begin(question, job))
         about = {"run": question.id, "job": question.analysis, "inputs": versions}
         self._room.event({**about, "message": "The clean room is executing the script."}, id="jobs-run")
         if not lease.is_held:
@@ -343,7 +345,7 @@ class JobRoom:
             archive.truncate()
             return write_failure(archive, job.limits, describe_fault(why))
 
-    def _open_inputs(self, job: Job, files: ExitStack) -> dict[JobInput, Data]:
+    def _open_inputs(self, job: Job, files: ExitStack, lease: Lease) -> dict[JobInput, Data]:
         """Opens the inputs if they fit. Each costs a key release, so whatever failed last time is tried first."""
         sizes = self._input_sizes
         if len(sizes) > REMEMBERED_INPUTS:
@@ -352,7 +354,7 @@ class JobRoom:
         opened = {}
         for one in sorted(job.inputs, key=lambda one: one in sizes):
             sizes.pop(one, None)
-            opened[one] = files.enter_context(self._open(one))
+            opened[one] = files.enter_context(once_countersigned(lease, partial(self._open, one)))
             sizes[one] = InputSize.of(one, opened[one])
         self._require_space(job, [sizes[one] for one in job.inputs])
         return opened
@@ -406,6 +408,20 @@ def with_consent(lease: Lease, store: Callable[[], T]) -> Callable[[], T]:
         return store()
 
     return checked
+
+
+def once_countersigned(lease: Lease, send: Callable[[], T]) -> T:
+    """Repeats a request until its owners have countersigned it. Another attempt at the run would be counted again."""
+    waiting = WaitLog("the run is waiting")
+    while True:
+        try:
+            return send()
+        except CgsError as why:
+            if why.code != AWAITING_OWNER:
+                raise
+            waiting.failed(why)
+        lease.checkpoint()
+        time.sleep(POLL_SECONDS)
 
 
 def despite_outage(deliver: Callable[[], T]) -> T:

@@ -218,6 +218,8 @@ async fn d153_limits_and_withdrawals_hold_over_all_copies() -> Result<()> {
             "{disclosed:?}"
         );
 
+        println!("{} copies disclosed {disclosed:?}", study.nodes.len());
+
         // Exactly one history is still alive. It gets a request just before a withdrawal, which the host may block.
         let request = study.room.full_request(&json!({}))?;
         let mut alive = Vec::new();

@@ -135,10 +135,43 @@ fn d153_local_withdrawal_stops_every_copy_that_lacks_it() {
     // A grant that was sent before the second decision undoes only the first.
     let same = AccessWithdrawal::secret("c", "key");
     profile.file.withdraw(&same).unwrap();
-    profile.file.undo(&same, 1).unwrap();
+    profile.file.grant(&same, 1, None).unwrap();
     assert!(profile.file.read().unwrap().enforces(&withdrawal));
-    profile.file.undo(&same, 1).unwrap();
+    profile.file.grant(&same, 2, None).unwrap();
     assert!(profile.file.read().unwrap().withdrawn_items().is_empty());
+    // The response to a duplicate of that grant arrives after a third decision.
+    profile.file.withdraw(&same).unwrap();
+    profile.file.grant(&same, 2, None).unwrap();
+    assert!(profile.file.read().unwrap().enforces(&withdrawal));
+}
+
+#[test]
+fn d153_new_deposit_does_not_revive_a_deleted_key_in_another_copy() {
+    let profile = Profile::new();
+    profile.poll(profile.copy("na", 0));
+    let withdrawal = AccessWithdrawal::secret("c", "key");
+    profile.file.withdraw(&withdrawal).unwrap();
+    for (events, is_lifted) in [("nd", false), ("nad", true)] {
+        let copies = [profile.copy(events, 1)];
+        let link = &copies[0].links.last().unwrap().position;
+        profile.file.grant(&withdrawal, 1, Some((link, &copies))).unwrap();
+        assert_eq!(profile.file.read().unwrap().enforces(&withdrawal), !is_lifted);
+    }
+    assert_eq!(
+        profile.poll(profile.copy("nab", 2)),
+        Some(Verdict::Diverged { lost: 1 })
+    );
+    assert_eq!(profile.poll(profile.copy("nadb", 2)), Some(Verdict::Signed));
+}
+
+#[test]
+fn d153_postdated_request_waits_for_its_time() {
+    let profile = Profile::new();
+    let mut copy = profile.copy("na", 0);
+    copy.links[1].held_since = Some(350_000);
+    let state = profile.file.read().unwrap();
+    assert_eq!(profile.answer(&state, copy.clone(), 49), Some(Verdict::Postdated));
+    assert_eq!(profile.answer(&state, copy, 50), Some(Verdict::Signed));
 }
 
 #[test]
