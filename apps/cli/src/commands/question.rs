@@ -24,7 +24,7 @@ use workflows::{
 use crate::{
     commands::{review, user_document},
     context::{Context, Session},
-    support::outage::despite_outage,
+    support::{countersigning::OwnerWatch, outage::despite_outage},
 };
 use arguments::format_question;
 
@@ -426,7 +426,9 @@ fn follow_up(contract: &str, question: &Question) -> String {
 /// Waits until the caller can read or review the answer. If it `reviews`, it does not wait for the other reviewers.
 async fn wait(contract: &str, mut question: Question, reviews: bool, session: &Session, context: &Context) -> Result {
     let mut last = String::new();
+    let mut owners = OwnerWatch::start();
     loop {
+        owners.poll(contract, session, context).await;
         let stage = match question.state {
             QuestionState::Asked => "is waiting for a clean room".to_owned(),
             QuestionState::Begun => "is being answered".to_owned(),

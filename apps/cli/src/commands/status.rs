@@ -46,14 +46,7 @@ pub(crate) async fn run(args: &StatusArgs, context: &Context) -> Result {
             if let Some(contract) = &args.contract {
                 let showing = next_steps::show_checklist(contract, session, context);
                 let (shown, chains) = tokio::join!(Box::pin(showing), session.countersigners());
-                let mut chains = chains.unwrap_or_default();
-                chains.retain(|chain| chain.awaited().next().is_some() && chain.contracts().any(|id| id == contract));
-                if !chains.is_empty() {
-                    let people = MemberDirectory::new(session.members().await?);
-                    for line in countersigning::describe_waiting(&chains, &people, session) {
-                        context.remark(&line);
-                    }
-                }
+                countersigning::note_waiting(contract, chains.unwrap_or_default(), session, context).await?;
                 return shown;
             }
             let service = &session.service;
@@ -92,7 +85,7 @@ pub(crate) async fn run(args: &StatusArgs, context: &Context) -> Result {
                 withdrawals: context.profiles()?.pending_withdrawals(&session.profile)?,
             };
             context.show(&status.value(context), || status.text(context))?;
-            for line in countersigning::describe_waiting(&status.chains, &status.people, session) {
+            for line in countersigning::describe_waiting(&status.chains, &status.people, session, context) {
                 context.remark(&line);
             }
             for fault in status.nodes.faults() {

@@ -6,6 +6,7 @@ use client::{
     AccessWithdrawal, PinPolicy,
     countersigning::{ChainStatus, Verdict},
 };
+use crypto::shell_word;
 use toolkit::{error::Result, members::MemberDirectory, output::one_line};
 
 use crate::context::{Context, Session};
@@ -15,6 +16,9 @@ const QUIET_TIME: Duration = Duration::from_secs(7);
 
 /// Maximum time for which `cgs review` keeps countersigning.
 const MAX_TIME: Duration = Duration::from_secs(60);
+
+/// How often a command that waits for a clean room checks whether that waits for an owner.
+const WATCH_INTERVAL: Duration = Duration::from_secs(8);
 
 /// What can undo a withdrawal by an owner that does not countersign.
 const COPY_LIMITS: &str = "note: a host that controls most nodes can keep a hidden copy of the service, which ignores \
@@ -75,8 +79,63 @@ pub(crate) fn note_copies(withdrawals: &[AccessWithdrawal], session: &Session, c
     context.note(if holds { HOLDS_EVERYWHERE } else { COPY_LIMITS });
 }
 
+/// Returns the command that starts the agent for the session's profile. Without `--profile`, an agent has no identity.
+pub(crate) fn agent_command(session: &Session, context: &Context) -> String {
+    let command = context.command("agent serve");
+    if command.contains(" --profile ") {
+        command
+    } else {
+        format!("{command} --profile {}", shell_word(&session.profile))
+    }
+}
+
+/// Says whose countersignature a contract waits for, and returns whether it waits for any.
+pub(crate) async fn note_waiting(
+    contract: &str,
+    mut chains: Vec<ChainStatus>,
+    session: &Session,
+    context: &Context,
+) -> Result<bool> {
+    chains.retain(|chain| chain.awaited().next().is_some() && chain.contracts().any(|id| id == contract));
+    if !chains.is_empty() {
+        let people = MemberDirectory::new(session.members().await?);
+        for line in describe_waiting(&chains, &people, session, context) {
+            context.remark(&line);
+        }
+    }
+    Ok(!chains.is_empty())
+}
+
+/// Tells somebody who waits for a run or an answer, once, that an owner has yet to countersign.
+pub(crate) struct OwnerWatch {
+    checked: Instant,
+    pub(crate) has_told: bool,
+}
+
+impl OwnerWatch {
+    pub(crate) fn start() -> Self {
+        Self {
+            checked: Instant::now(),
+            has_told: false,
+        }
+    }
+
+    pub(crate) async fn poll(&mut self, contract: &str, session: &Session, context: &Context) {
+        if !self.has_told && self.checked.elapsed() >= WATCH_INTERVAL {
+            self.checked = Instant::now();
+            let noting = async { note_waiting(contract, session.countersigners().await?, session, context).await };
+            self.has_told = Box::pin(noting).await.unwrap_or(false);
+        }
+    }
+}
+
 /// Returns a line for each contract whose clean rooms or results wait for a countersignature.
-pub(crate) fn describe_waiting(chains: &[ChainStatus], people: &MemberDirectory, session: &Session) -> Vec<String> {
+pub(crate) fn describe_waiting(
+    chains: &[ChainStatus],
+    people: &MemberDirectory,
+    session: &Session,
+    context: &Context,
+) -> Vec<String> {
     let mut lines = Vec::new();
     for chain in chains {
         let contract = one_line(chain.latest_contract());
@@ -87,11 +146,17 @@ pub(crate) fn describe_waiting(chains: &[ChainStatus], people: &MemberDirectory,
                     one_line(people.name(member))
                 )
             } else if session.is_countersigner().unwrap_or(false) {
-                format!("{contract} waits for your countersignature. Run `cgs review`, or start `cgs agent serve`")
+                format!(
+                    "{contract} waits for your countersignature. Start `{}`, or run `{}`, which also says why \
+                     if this profile refuses to sign",
+                    agent_command(session, context),
+                    context.command("review")
+                )
             } else {
                 format!(
-                    "{contract} waits for the profile that countersigns for you. If that profile is lost, run `cgs \
-                     consent withdraw {contract}`, and agree on a new contract that does not replace it"
+                    "{contract} waits for the profile that countersigns for you, so run `cgs review` there. If that \
+                     profile is lost, nothing more can be disclosed. To start again, agree on a new contract that does \
+                     not replace this one"
                 )
             }
         }));

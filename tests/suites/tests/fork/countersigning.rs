@@ -1,6 +1,7 @@
 //! Tests that an owner's limits and withdrawals hold in all copies of the service if the owner countersigns (D153).
 
 use std::collections::BTreeSet;
+use std::pin::pin;
 use std::time::Duration;
 
 use client::countersigning::Verdict;
@@ -109,6 +110,23 @@ impl Study {
         answer.map(|answer| answer.json()).transpose()
     }
 
+    /// Sends a request to a copy, and offers that copy to the owner until the request ends or the owner refuses.
+    async fn obtain(&self, copy: usize, caller: Option<&Member>, rest: &str, body: &Value) -> Result<Option<Value>> {
+        let mut request = pin!(self.post(copy, caller, rest, body));
+        let mut is_refused = false;
+        let mut answer = loop {
+            match tokio::time::timeout(PATIENCE, &mut request).await {
+                Ok(answer) => break answer?,
+                Err(_) if is_refused => return Ok(None),
+                Err(_) => is_refused = !matches!(self.countersign(copy).await?, None | Some(Verdict::Signed)),
+            }
+        };
+        if answer.status == 503 && self.countersign(copy).await? == Some(Verdict::Signed) {
+            answer = self.post(copy, caller, rest, body).await?;
+        }
+        (answer.status == 200).then(|| answer.json()).transpose()
+    }
+
     async fn ask(&self, copy: usize, id: &str) -> Result<ApiResponse> {
         let asker = self.consortium.first();
         let body = study::question(asker, id, &self.digest, 0)?;
@@ -140,7 +158,11 @@ impl Study {
 }
 
 fn token_path(id: &str) -> String {
-    format!("oauth/token?iat=1&exp=2&jti={id}&sub={CONTRACT}&tid=t&aud=a")
+    let now = client::now();
+    format!(
+        "oauth/token?iat={now}&exp={}&jti={id}&sub={CONTRACT}&tid=t&aud=a",
+        now + 300
+    )
 }
 
 /// What the host has obtained from all copies together.
@@ -152,29 +174,26 @@ struct Disclosed {
 }
 
 impl Disclosed {
-    /// Tries one step of a token's request and of a query on a copy, before and after offering the copy for signing.
+    /// Has a copy release a token and charge a query, or else answer that query.
     async fn try_step(&mut self, study: &Study, copy: usize, id: &str, is_answer: bool) -> Result<()> {
-        let asker = Some(study.consortium.first());
-        for has_signed in [false, true] {
-            if has_signed {
-                study.countersign(copy).await?;
-            }
-            if is_answer {
-                study.answer(copy, id).await?;
-                let review = study
-                    .try_post(copy, asker, &format!("results/{id}/review"), &json!({}))
-                    .await?;
-                self.answers.extend(review.map(|share| share.to_string()));
-            } else {
-                study.ask(copy, id).await?;
-                let begin = (format!("questions/{id}/begin"), study.room.full_request(&json!({}))?);
-                let token = (token_path(id), study.room.request());
-                let (token, _) = tokio::try_join!(
-                    study.try_post(copy, None, &token.0, &token.1),
-                    study.try_post(copy, None, &begin.0, &begin.1)
-                )?;
-                self.tokens.extend(token.map(|_| id.to_owned()));
-            }
+        if is_answer {
+            study.answer(copy, id).await?;
+            let review = format!("results/{id}/review");
+            let share = study
+                .obtain(copy, Some(study.consortium.first()), &review, &json!({}))
+                .await?;
+            self.answers.extend(share.map(|share| share.to_string()));
+        } else {
+            study.ask(copy, id).await?;
+            let begin = study.room.full_request(&json!({}))?;
+            study
+                .obtain(copy, None, &format!("questions/{id}/begin"), &begin)
+                .await?;
+            let token = format!("{id}-{copy}");
+            let sent = study
+                .obtain(copy, None, &token_path(&token), &study.room.request())
+                .await?;
+            self.tokens.extend(sent.map(|_| token));
         }
         Ok(())
     }
@@ -199,26 +218,12 @@ async fn d153_limits_and_withdrawals_hold_over_all_copies() -> Result<()> {
                     // Copies from before the charge start queries of their own.
                     let id = format!("query-{round}");
                     disclosed.try_step(&study, copy, &id, is_answer).await?;
-                    if !is_answer {
-                        let token = format!("token-{round}-{copy}");
-                        study
-                            .try_post(copy, None, &token_path(&token), &study.room.request())
-                            .await?;
-                        study.countersign(copy).await?;
-                        let sent = study
-                            .try_post(copy, None, &token_path(&token), &study.room.request())
-                            .await?;
-                        disclosed.tokens.extend(sent.map(|_| token));
-                    }
                 }
             }
         }
-        assert!(
-            disclosed.tokens.len() <= LIMIT && disclosed.answers.len() <= LIMIT,
-            "{disclosed:?}"
-        );
-
-        println!("{} copies disclosed {disclosed:?}", study.nodes.len());
+        for count in [disclosed.tokens.len(), disclosed.answers.len()] {
+            assert!((1..=LIMIT).contains(&count), "{disclosed:?}");
+        }
 
         // Exactly one history is still alive. It gets a request just before a withdrawal, which the host may block.
         let request = study.room.full_request(&json!({}))?;
@@ -240,10 +245,7 @@ async fn d153_limits_and_withdrawals_hold_over_all_copies() -> Result<()> {
             study.connect(alive).await?.withdraw_access(&[withdrawal]).await?;
         }
         for copy in (0..study.nodes.len()).rev() {
-            for _ in 0..2 {
-                assert_eq!(study.try_post(copy, None, &study.key_path(), &request).await?, None);
-                study.countersign(copy).await?;
-            }
+            assert_eq!(study.obtain(copy, None, &study.key_path(), &request).await?, None);
         }
         study.assert_audits_pass(alive)?;
     }
@@ -256,10 +258,9 @@ async fn d153_requests_wait_for_the_owner_and_are_counted_once() -> Result<()> {
     let asker = Some(study.consortium.first());
     let sidecar = Sidecar::start(&study.nodes[0], "sidecar", &["--contract", CONTRACT])?;
     let token = format!("/oauth/token?sub={CONTRACT}&tenantId=t&aud=a");
-    for _ in 0..2 {
-        let waiting = sidecar.post(&token)?.json(503)?;
-        assert!(waiting["error"]["code"] == "AwaitingOwner" && waiting.to_string().contains(&study.owner().id));
-    }
+    // The sidecar repeats the request several times before it gives up.
+    let waiting = sidecar.post(&token)?.json(503)?;
+    assert!(waiting["error"]["code"] == "AwaitingOwner" && waiting.to_string().contains(&study.owner().id));
     // A query is not charged while the owner is offline.
     study.ask(0, "query").await?.expect_status(200)?;
     let begin = study.room.full_request(&json!({}))?;

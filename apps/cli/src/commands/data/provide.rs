@@ -202,6 +202,18 @@ fn warn_of_stopped_jobs(stopped: &[StoppedJob], context: &Context) {
     }
 }
 
+/// Warns if this deposit makes the profile a countersigner, and returns whether it does.
+fn warn_of_countersigning(args: &ProvideArgs, session: &Session, context: &Context) -> bool {
+    let is_new = args.countersign && !session.countersigns(&args.contract);
+    if is_new {
+        context.note(format!(
+            "warning: countersigning cannot be turned off. If you lose this profile, {} and its replacements stop for good",
+            args.contract
+        ));
+    }
+    is_new
+}
+
 async fn send(args: &ProvideArgs, name: &str, source: Source, session: &Session, context: &Context) -> Result {
     let contract = &args.contract;
     let owner = context.owner(session)?;
@@ -222,7 +234,9 @@ async fn send(args: &ProvideArgs, name: &str, source: Source, session: &Session,
     let stopped = Box::pin(current.stopped_jobs(&content, session)).await?;
     warn_of_stopped_jobs(&stopped, context);
     ask_about_trusted_hosts(&mut key, &current, session, context).await?;
-    if (needs_confirmation || !stopped.is_empty()) && confirmation::ask("provide the data?")? == Some(false) {
+    let starts_countersigning = warn_of_countersigning(args, session, context);
+    let is_asked = needs_confirmation || starts_countersigning || !stopped.is_empty();
+    if is_asked && confirmation::ask("provide the data?")? == Some(false) {
         bail!("nothing was provided");
     }
     let (table, summary) = describe_table(&content);
@@ -267,11 +281,13 @@ async fn send(args: &ProvideArgs, name: &str, source: Source, session: &Session,
              there. To fix this, run: cgs data setup {contract}"
         ));
     }
-    if args.countersign {
-        context.remark(
-            "note: clean rooms now wait for this profile's countersignature. Keep `cgs agent serve` or `cgs ui` running, \
-             or run `cgs review` when `cgs status` asks for it",
-        );
+    if session.countersigns(contract) {
+        context.note(format!(
+            "note: clean rooms wait for this profile's countersignature. Keep `{}` or the web UI running, or run `{}` \
+             whenever the contract's status asks for it",
+            crate::support::countersigning::agent_command(session, context),
+            context.command("review")
+        ));
     }
     let mut value = json!({
         "secretId": provided.secret_id,

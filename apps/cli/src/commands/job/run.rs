@@ -16,7 +16,7 @@ use super::{options::JobName, text};
 use crate::{
     commands::review,
     context::{Context, Session},
-    support::outage::despite_outage,
+    support::{countersigning::OwnerWatch, outage::despite_outage},
 };
 
 const MIN_POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -173,7 +173,9 @@ async fn wait(
     let mut last_read = start;
     let mut reported = None;
     let mut has_hinted = false;
+    let mut owners = OwnerWatch::start();
     while run.stage.is_executing() {
+        owners.poll(&run.contract, session, context).await;
         let elapsed = start.elapsed();
         let is_waiting = run.stage == RunStage::Waiting && run.blocked.is_none() && run.progress.is_none();
         let progress = match (&run.blocked, &run.progress) {
@@ -189,7 +191,7 @@ async fn wait(
             reported = Some(progress);
         }
         let left = time_left();
-        if is_waiting && !has_hinted && (elapsed >= START_HINT_DELAY || left.is_zero()) {
+        if is_waiting && !has_hinted && !owners.has_told && (elapsed >= START_HINT_DELAY || left.is_zero()) {
             has_hinted = true;
             let (count, option) = match group_size {
                 Some(size) => (size.to_string(), " --group-address IP:PORT"),
