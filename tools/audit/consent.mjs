@@ -96,7 +96,7 @@ function faultOfOpening(contract, step, state) {
   if (latest === contract) {
     return faultOf(contract, step, state);
   }
-  const wholeContract = { analysis: undefined, item: undefined, kind: undefined, time: step.time };
+  const wholeContract = { analysis: undefined, item: undefined, kind: undefined, subject: undefined, time: step.time };
   return faultOf(contract, step, state, { isRetained: true }) ?? faultOf(latest, wholeContract, state);
 }
 

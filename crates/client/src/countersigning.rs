@@ -201,23 +201,41 @@ impl Service {
         state.is_some_and(|state| state.enforces(withdrawal))
     }
 
-    /// Stops enforcing the first `decisions` to withdraw something, which `answer` has granted again.
+    /// Returns how often this profile has decided on a withdrawal that it is about to grant again.
+    pub(crate) async fn decisions_before_grant(&self, file: &StateFile, withdrawal: &AccessWithdrawal) -> Result<u64> {
+        let state = file.read()?;
+        if state.first_contract(&withdrawal.contract).is_none() && !state.withdrawn_items().is_empty() {
+            // The withdrawal may be kept under a contract that this one has replaced since the last round.
+            drop(self.countersign(None).await);
+        }
+        Ok(file.read()?.decisions(withdrawal))
+    }
+
+    /// Stops enforcing the first `decisions` to withdraw something, which `answer` has granted again. The grant has taken
+    /// effect, so a failure is only a warning.
     pub(crate) async fn lift_withdrawal(
         &self,
+        file: &StateFile,
         withdrawal: &AccessWithdrawal,
         decisions: u64,
         answer: &Answer,
-    ) -> Result<()> {
-        let Some(file) = self.countersigning_file() else {
-            return Ok(());
-        };
-        match serde_json::from_slice(&answer.body) {
-            Ok(RecordedLink { link }) if self.enforces(withdrawal) => {
-                file.grant(withdrawal, decisions, Some((&link, &self.countersigners().await?)))?;
-                drop(self.countersign(None).await);
-                Ok(())
+    ) {
+        let lifting = async {
+            match serde_json::from_slice(&answer.body) {
+                Ok(RecordedLink { link }) if self.enforces(withdrawal) => {
+                    file.grant(withdrawal, decisions, Some((&link, &self.countersigners().await?)))?;
+                    self.countersign(None).await.map(drop)
+                }
+                _ => file.grant(withdrawal, decisions, None),
             }
-            _ => file.grant(withdrawal, decisions, None),
+        };
+        if let Err(why) = lifting.await {
+            tracing::debug!(%why, "the grant has not been countersigned");
+        }
+        if self.enforces(withdrawal) {
+            tracing::warn!(
+                "this profile still enforces your {withdrawal}. To let clean rooms continue, repeat the grant"
+            );
         }
     }
 

@@ -157,10 +157,10 @@ impl Service {
             let Some(file) = self.countersigning_file() else {
                 return grant.await;
             };
-            let decisions = file.read()?.decisions(&withdrawal);
+            let decisions = Box::pin(self.decisions_before_grant(&file, &withdrawal)).await?;
             let answer = grant.await?;
             if answer.status < 300 && decisions > 0 {
-                Box::pin(self.lift_withdrawal(&withdrawal, decisions, &answer)).await?;
+                Box::pin(self.lift_withdrawal(&file, &withdrawal, decisions, &answer)).await;
             }
             Ok(answer)
         };

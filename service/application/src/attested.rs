@@ -24,6 +24,7 @@ mod anchors;
 pub mod bodies;
 mod caches;
 pub(crate) mod delegation;
+pub(crate) mod hold;
 mod input;
 pub(crate) mod matching;
 pub(crate) mod raw_evidence;

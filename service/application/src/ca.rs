@@ -16,12 +16,12 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use crate::{
+    attested::hold::Hold,
     attested::{
         AttestedContext, AttestedRequest, AttestedResult, ReleasedItem, authorise_or_verify, bodies::WithSignedData,
         matching::DelegateName, release,
     },
     authorisation::{authorise, require_active_member},
-    countersigning::hold::Hold,
     key_age::KeyInUse,
     proposals::proposals_for,
     records::{self, JsonFields, invalid},

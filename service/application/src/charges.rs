@@ -16,12 +16,12 @@ use strict_input::amount::Amount;
 
 use crate::{
     analyses::{self, ApprovedAnalysis},
+    attested::hold::{Hold, Validity},
     attested::{
         AdmittedRequest, AttestedContext, AttestedOutput, AttestedRequest, AttestedResult, HandlerError,
         authorise_or_verify, charge_digest, policy_difference, record_charge,
     },
     authorisation::authorise,
-    countersigning::hold::{Hold, Validity},
     history::{
         HistoryError, Keys, LedgerHistory, Search, encode_url_component, page_size, parse_or_null, query_number,
     },

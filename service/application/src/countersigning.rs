@@ -2,33 +2,25 @@
 
 pub mod audit;
 pub(crate) mod chain;
-pub(crate) mod hold;
-
-use std::collections::BTreeSet;
+pub mod status;
 
 use crypto::PublicKey;
 use handler::{ApiError, Caller, Output, Request, Result};
 use kv::Tx;
 use protocol::{
-    SecretId, codes,
-    consent::ConsentItem,
-    countersigning::{
-        COUNTERSIGNERS, ChainStatus, Checkpoint, Countersigner, CountersignerStatus, LEVEL, Link, MESSAGE_TYPE,
-        Nomination, Position, WithdrawnItem,
-    },
+    codes,
+    countersigning::{Checkpoint, Countersigner, LEVEL, Link, MESSAGE_TYPE, Nomination, Position},
 };
 use serde::Deserialize as _;
 use serde_json::{Value, json};
 
 use crate::{
-    attested::AttestedContext,
-    authorisation::{authorise, authorise_write, require_active_member},
-    drafts::USER_DOCUMENT,
+    attested::{AttestedContext, hold::unique_event},
+    authorisation::{authorise_write, require_active_member},
     format_level::require_level,
-    option_status::{self, EXECUTION, NOT_ACCEPTED},
-    records::{self, ACCEPTED_CONTRACTS, DocumentRecord, invalid},
-    runtime_options, secrets, signed_message,
-    terms::{self, EffectiveTerms},
+    option_status::NOT_ACCEPTED,
+    records::{self, ACCEPTED_CONTRACTS, invalid},
+    signed_message, terms,
 };
 use chain::Chain;
 
@@ -37,9 +29,6 @@ const LAST_WITHDRAWALS: &str = "countersigned_withdrawals";
 
 /// Maximum size of a signed nomination, in bytes.
 const MAX_REQUEST_BYTES: usize = 4096;
-
-/// Maximum number of withdrawals that one query can check.
-const MAX_WITHDRAWALS: usize = 4096;
 
 /// Makes the caller a countersigner of the contract's lineage, in the transaction that stores its deposit. Only a party
 /// can do so, because a countersigner can stop the contract. Returns the deposit's link, which ties the profile to a copy
@@ -88,7 +77,7 @@ pub(crate) fn nominate(
         }
         None => chain.add_countersigner(tx, &caller.id, countersigner),
     }
-    let event = chain::unique_event(tx, context);
+    let event = unique_event(tx, context);
     chain.append(tx, &*event, Link::default())
 }
 
@@ -150,78 +139,4 @@ pub(crate) fn note_withdrawal(tx: &mut Tx, caller: &Caller, contract: &str) -> R
 /// Returns the response to a change of consent, which has a body only for a countersigner's withdrawal.
 pub(crate) fn consent_response(withdrawal: Option<Position>) -> Output {
     withdrawal.map_or_else(Output::empty, |link| Output::json(&json!({ "link": link })))
-}
-
-/// Returns the state of every chain, for `POST /app/countersigners`.
-///
-/// # Errors
-/// Any error from [`authorise`]; 400 `InvalidInput`; 500 if a record is invalid.
-pub fn status(tx: &mut Tx, caller: &Caller, withdrawals: &[WithdrawnItem]) -> Result<Vec<ChainStatus>> {
-    authorise(tx, caller)?;
-    if withdrawals.len() > MAX_WITHDRAWALS {
-        return Err(invalid(format!(
-            "withdrawals can have at most {MAX_WITHDRAWALS} items."
-        )));
-    }
-    let mut granting = BTreeSet::new();
-    for withdrawal in withdrawals {
-        granting.extend(granting_contract(tx, caller, withdrawal)?);
-    }
-    let mut statuses = Vec::new();
-    for (contract, _) in tx.entries(COUNTERSIGNERS) {
-        let chain = Chain::read_or_new(tx, &records::lossy(&contract))?;
-        let mut status = describe(tx, &chain, &caller.id)?;
-        let lacks_withdrawal = status.contracts().any(|contract| granting.contains(contract));
-        status.lacks_withdrawal = lacks_withdrawal;
-        statuses.push(status);
-    }
-    Ok(statuses)
-}
-
-fn describe(tx: &mut Tx, chain: &Chain, caller: &str) -> Result<ChainStatus> {
-    let successors = terms::successors(tx, chain.contract())?;
-    let in_force = EffectiveTerms::read(tx, successors.last().map_or(chain.contract(), String::as_str))?;
-    let mut countersigners = Vec::new();
-    let mut links = Vec::new();
-    for (member, countersigner) in chain.countersigners() {
-        let key = PublicKey::from_pem(&countersigner.public_key);
-        let count = chain.signed_by(member);
-        countersigners.push(CountersignerStatus {
-            member_id: in_force.current_id(member).to_owned(),
-            key_id: key.map_err(|why| records::invalid_record(COUNTERSIGNERS, why))?.id(),
-            count,
-            last_withdrawal: chain::stored(tx, LAST_WITHDRAWALS, &format!("{member}.{}", chain.contract()))?,
-        });
-        if in_force.current_id(member) == caller {
-            links = chain.links_from(tx, count)?;
-        }
-    }
-    Ok(ChainStatus {
-        contract_id: chain.contract().to_owned(),
-        valid_until: in_force.terms.valid_until.map(|end| end.0),
-        successors,
-        count: chain.length(),
-        countersigners,
-        links,
-        lacks_withdrawal: false,
-    })
-}
-
-/// Returns the contract under which the caller still grants an item, or `None` if it does not.
-fn granting_contract(tx: &mut Tx, caller: &Caller, withdrawal: &WithdrawnItem) -> Result<Option<String>> {
-    let latest = terms::latest(tx, &withdrawal.contract_id)?;
-    let is_granted = match &withdrawal.item {
-        ConsentItem::Execution => !option_status::has_withdrawn(tx, &latest, &caller.id)?,
-        ConsentItem::Secret { name } => {
-            secrets::locate(tx, &latest, &SecretId::new(&caller.id, name).to_string())?.is_some()
-        }
-        ConsentItem::Document { document_id, option } if option == EXECUTION => {
-            let accepted = records::get(tx, USER_DOCUMENT.accepted, document_id.as_bytes())?.unwrap_or_default();
-            let is_granted = runtime_options::approver_consents(tx, document_id, &accepted, &caller.principal());
-            let contract = DocumentRecord::new(&accepted).contract_id;
-            return Ok(contract.filter(|_| is_granted).map(str::to_owned));
-        }
-        ConsentItem::Document { .. } | ConsentItem::SealedText => false,
-    };
-    Ok(is_granted.then_some(latest))
 }

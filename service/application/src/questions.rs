@@ -45,6 +45,7 @@ use serde::{Deserialize as _, Serialize};
 
 use crate::{
     analyses::{self, ApprovedAnalysis},
+    attested::hold::{Hold, Validity},
     attested::{
         AdmittedRequest, AttestedContext, AttestedRequest, AttestedResult, KeyBinding,
         bodies::{WithEvidence, WithSignedData},
@@ -52,7 +53,6 @@ use crate::{
     },
     authorisation::require_active_member,
     charges,
-    countersigning::hold::{Hold, Validity},
     evidence::EvidenceQueue,
     format_level::{require_level_2, require_level_5},
     history::invalid_query_value,

@@ -207,7 +207,7 @@ pub fn get_result(
         if question_consent::require_data_consent(tx, contract, id).is_ok()
             && !retention::is_description_withheld(tx, contract, &record, context.now())?
         {
-            crate::countersigning::hold::require_signed_result(tx, contract, id)?;
+            crate::attested::hold::require_signed_result(tx, contract, id)?;
             result.description = Some(private.description);
             result.salt = Some(private.salt);
         }

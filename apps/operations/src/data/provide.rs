@@ -141,7 +141,7 @@ pub fn provide<'a>(
         if let (Content::Table(table), Some(publication)) = (&content, &publication)
             && table.keeps_key
             // Older copies of the service would release the old key without a countersignature.
-            && !owner.service.countersigns(contract)
+            && !lineage.contracts().any(|id| owner.service.countersigns(id))
             && !publication.is_pending()
         {
             next.kept_key = next.reusable_key(&journal).await?;

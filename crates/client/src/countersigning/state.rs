@@ -82,6 +82,8 @@ struct KeptWithdrawal {
     decisions: u64,
     /// How many of those decisions have been taken back.
     undone: u64,
+    /// The ID of the process that decided last, which alone can discard its decision.
+    process: u32,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -115,6 +117,7 @@ impl State {
             withdrawal: withdrawal.clone(),
             decisions: same().map(|kept| kept.decisions).sum(),
             undone: same().map(|kept| kept.undone).sum(),
+            process: same().next_back().map_or(0, |kept| kept.process),
         }
     }
 
@@ -255,13 +258,22 @@ impl StateFile {
 
     /// Keeps a withdrawal, if the profile countersigns anything.
     pub(crate) fn withdraw(&self, withdrawal: &AccessWithdrawal) -> Result<()> {
-        self.update_if_present(|state| state.change_kept(withdrawal, |kept| kept.decisions += 1))
+        self.update_if_present(|state| {
+            state.change_kept(withdrawal, |kept| {
+                kept.decisions += 1;
+                kept.process = std::process::id();
+            });
+        })
     }
 
-    /// Takes back one decision to withdraw, which has turned out to be invalid.
+    /// Takes back this process's decision to withdraw, which has turned out to be invalid.
     pub(crate) fn discard(&self, withdrawal: &AccessWithdrawal) -> Result<()> {
         self.update_if_present(|state| {
-            state.change_kept(withdrawal, |kept| kept.undone = kept.decisions.min(kept.undone + 1));
+            state.change_kept(withdrawal, |kept| {
+                if kept.process == std::process::id() {
+                    kept.undone = kept.decisions.min(kept.undone + 1);
+                }
+            });
         })
     }
 

@@ -6,7 +6,7 @@ import threading
 import time
 from collections.abc import Callable
 from contextlib import suppress
-from typing import TYPE_CHECKING, Self
+from typing import TYPE_CHECKING, Self, TypeVar
 
 from cgs import CgsError, Refused
 from cgs.errors import is_outage
@@ -17,6 +17,10 @@ from .model import RunStoppedError
 if TYPE_CHECKING:
     from cgs import Question
 
+T = TypeVar("T")
+
+AWAITING_OWNER = "AwaitingOwner"
+RETRY_SECONDS = 0.25
 RENEWAL_SECONDS = 5.0
 MAX_OUTAGE_SECONDS = 600.0
 """How long a script continues, or its output is kept, while the service cannot confirm consent."""
@@ -83,3 +87,17 @@ class Lease(ConsentWatch):
         if self.is_held:
             with suppress(CgsError):
                 self._question.release(code)
+
+
+def once_countersigned(checkpoint: Callable[[], None], send: Callable[[], T]) -> T:
+    """Repeats a request until its owners have countersigned it. Another attempt at the run would be counted again."""
+    waiting = WaitLog("the run is waiting")
+    while True:
+        try:
+            return send()
+        except CgsError as why:
+            if why.code != AWAITING_OWNER:
+                raise
+            waiting.failed(why)
+        checkpoint()
+        time.sleep(RETRY_SECONDS)

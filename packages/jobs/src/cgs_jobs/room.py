@@ -30,7 +30,7 @@ from .archive import write_failure
 from .capacity import InputSize, file_bytes, memory_bytes
 from .execution import execute
 from .job import LANGUAGE, PROJECT_LANGUAGE, SPARK_LANGUAGE, Job, JobInput, OwnerStore
-from .lease import MAX_OUTAGE_SECONDS, Lease
+from .lease import MAX_OUTAGE_SECONDS, Lease, once_countersigned
 from .libraries import LockError
 from .model import MIB, ObstacleError, RunRecord, RunStoppedError
 from .other_environments import OtherEnvironments, Runtime
@@ -71,7 +71,6 @@ TAKEN = ("QuestionClaimed", "QuestionCancelled", "QuestionAnswered")
 STARTING = "RunnersStarting"
 """The code of a report that the parties are shown as progress, and not as an obstacle."""
 SPACE_MISSING = "SpaceMissing"
-AWAITING_OWNER = "AwaitingOwner"
 TOO_SMALL = "The inputs and the output do not fit into the runner's directory. The operator must enlarge it."
 TOO_LITTLE_MEMORY = (
     "The inputs and the job's limits do not fit into the runner's memory. The operator must add memory, or the job "
@@ -256,7 +255,7 @@ class JobRoom:
                     log.warning("run %s is abandoned after %d attempts", question.id, MAX_ATTEMPTS)
                     versions = {one.identifier: one.version for one in job.inputs}
                     record = write_failure(file, job.limits, ABANDONED)
-            stored = despite_outage(lambda: once_countersigned(lease, store))
+            stored = despite_outage(lambda: once_countersigned(lease.checkpoint, store))
             answer = build_answer(question.digest, versions, record, stored, len(job.private_outputs))
         despite_outage(lambda: question.answer(answer))
         self._workspace.forget_attempts(question.id)
@@ -303,7 +302,7 @@ class JobRoom:
             return versions, self._execute(question, job, inputs, archive, lease.checkpoint, sandbox=sandbox)
 
     def _begin(self, question: Question, job: Job, lease: Lease, versions: dict[str, str]) -> None:
-        once_countersigned(lease, lambda: begin(question, job))
+        once_countersigned(lease.checkpoint, lambda: begin(question, job))
         about = {"run": question.id, "job": question.analysis, "inputs": versions}
         self._room.event({**about, "message": "The clean room is executing the script."}, id="jobs-run")
         if not lease.is_held:
@@ -354,7 +353,7 @@ class JobRoom:
         opened = {}
         for one in sorted(job.inputs, key=lambda one: one in sizes):
             sizes.pop(one, None)
-            opened[one] = files.enter_context(once_countersigned(lease, partial(self._open, one)))
+            opened[one] = files.enter_context(once_countersigned(lease.checkpoint, partial(self._open, one)))
             sizes[one] = InputSize.of(one, opened[one])
         self._require_space(job, [sizes[one] for one in job.inputs])
         return opened
@@ -408,20 +407,6 @@ def with_consent(lease: Lease, store: Callable[[], T]) -> Callable[[], T]:
         return store()
 
     return checked
-
-
-def once_countersigned(lease: Lease, send: Callable[[], T]) -> T:
-    """Repeats a request until its owners have countersigned it. Another attempt at the run would be counted again."""
-    waiting = WaitLog("the run is waiting")
-    while True:
-        try:
-            return send()
-        except CgsError as why:
-            if why.code != AWAITING_OWNER:
-                raise
-            waiting.failed(why)
-        lease.checkpoint()
-        time.sleep(POLL_SECONDS)
 
 
 def despite_outage(deliver: Callable[[], T]) -> T:

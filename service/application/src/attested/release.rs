@@ -14,11 +14,11 @@ use serde_json::{Map, Value, json};
 
 use super::{
     AttestedContext, HandlerError,
+    hold::{Hold, Validity},
     matching::MatchingRules,
     request::{AdmittedRequest, ResponseKey},
 };
 use crate::{
-    countersigning::hold::{Hold, Validity},
     evidence::{self, EvidenceQueue},
     groups,
     idempotency::LAST_REPORTS,

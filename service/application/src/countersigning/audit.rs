@@ -9,8 +9,9 @@ use protocol::countersigning::{
 };
 use serde::de::DeserializeOwned;
 
-use super::{chain::Chain, hold::result_obstacle, nominated_key};
+use super::{chain::Chain, nominated_key};
 use crate::{
+    attested::hold::result_obstacle,
     format_level::require_level,
     records::{self, CHARGES, JsonFields as _, RELEASES, RESULT_STEPS},
 };

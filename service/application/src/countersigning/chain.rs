@@ -12,7 +12,6 @@ use serde::de::DeserializeOwned;
 use serde_json::json;
 
 use crate::{
-    attested::AttestedContext,
     records,
     terms::{self, EffectiveTerms},
 };
@@ -41,7 +40,7 @@ impl Chain {
         Ok(Some(Self::read_or_new(tx, contract)?).filter(|chain| !chain.countersigners.is_empty()))
     }
 
-    pub(super) fn read_or_new(tx: &mut Tx, contract: &str) -> Result<Self> {
+    pub(crate) fn read_or_new(tx: &mut Tx, contract: &str) -> Result<Self> {
         let contract = terms::lineage(tx, contract)?
             .pop()
             .unwrap_or_else(|| contract.to_owned());
@@ -54,36 +53,36 @@ impl Chain {
         })
     }
 
-    pub(super) fn contract(&self) -> &str {
+    pub(crate) fn contract(&self) -> &str {
         &self.contract
     }
 
-    pub(super) fn countersigners(&self) -> &BTreeMap<String, Countersigner> {
+    pub(crate) fn countersigners(&self) -> &BTreeMap<String, Countersigner> {
         &self.countersigners
     }
 
-    pub(super) fn has_key(&self, pem: &str) -> bool {
+    pub(crate) fn has_key(&self, pem: &str) -> bool {
         let key = crypto::PublicKey::from_pem(pem).ok();
         let mut keys = self.countersigners.values();
         keys.any(|signer| crypto::PublicKey::from_pem(&signer.public_key).ok() == key)
     }
 
-    pub(super) fn length(&self) -> u64 {
+    pub(crate) fn length(&self) -> u64 {
         self.length
     }
 
-    pub(super) fn signed_by(&self, member: &str) -> u64 {
+    pub(crate) fn signed_by(&self, member: &str) -> u64 {
         self.checkpoints.get(member).map_or(0, |signed| signed.position.count)
     }
 
     /// Returns the number of links that every countersigner has signed.
-    pub(super) fn signed_by_all(&self) -> u64 {
+    pub(crate) fn signed_by_all(&self) -> u64 {
         let counts = self.countersigners.keys().map(|member| self.signed_by(member));
         counts.min().unwrap_or_default()
     }
 
     /// Returns the stored links from the one with this count on.
-    pub(super) fn links_from(&self, tx: &mut Tx, count: u64) -> Result<Vec<Link>> {
+    pub(crate) fn links_from(&self, tx: &mut Tx, count: u64) -> Result<Vec<Link>> {
         let mut links = Vec::new();
         for count in (count..=self.length).rev() {
             match self.link(tx, count)? {
@@ -95,7 +94,7 @@ impl Chain {
         Ok(links)
     }
 
-    pub(super) fn add_countersigner(&mut self, tx: &mut Tx, member: &str, countersigner: Countersigner) {
+    pub(crate) fn add_countersigner(&mut self, tx: &mut Tx, member: &str, countersigner: Countersigner) {
         self.countersigners.insert(member.to_owned(), countersigner);
         tx.put(
             COUNTERSIGNERS,
@@ -105,7 +104,7 @@ impl Chain {
     }
 
     /// Returns the ID under which a member countersigns, which is an earlier one if the parties have given it a new ID.
-    pub(super) fn signer_id(&self, tx: &mut Tx, member: &str) -> Result<Option<String>> {
+    pub(crate) fn signer_id(&self, tx: &mut Tx, member: &str) -> Result<Option<String>> {
         let latest = terms::latest(tx, &self.contract)?;
         let in_force = EffectiveTerms::read(tx, &latest)?;
         Ok(self
@@ -119,15 +118,14 @@ impl Chain {
     ///
     /// # Errors
     /// 503 `AwaitingOwner` if too many links are unsigned.
-    pub(super) fn append_disclosure(&mut self, tx: &mut Tx, context: &AttestedContext, link: Link) -> Result<u64> {
+    pub(crate) fn append_disclosure(&mut self, tx: &mut Tx, event: &[u8], link: Link) -> Result<u64> {
         if self.length.saturating_sub(self.signed_by_all()) >= MAX_UNSIGNED_LINKS {
             return Err(self.awaiting(self.length));
         }
-        let event = unique_event(tx, context);
-        Ok(self.append(tx, &*event, link)?.count)
+        Ok(self.append(tx, event, link)?.count)
     }
 
-    pub(super) fn append(&mut self, tx: &mut Tx, event: &[u8], link: Link) -> Result<Position> {
+    pub(crate) fn append(&mut self, tx: &mut Tx, event: &[u8], link: Link) -> Result<Position> {
         let position = self.link(tx, self.length)?.unwrap_or_default().position.extended(event);
         self.length = position.count;
         let link = Link { position, ..link };
@@ -140,7 +138,7 @@ impl Chain {
     ///
     /// # Errors
     /// 409 `CheckpointInvalid`
-    pub(super) fn record(mut self, tx: &mut Tx, checkpoint: Checkpoint) -> Result {
+    pub(crate) fn record(mut self, tx: &mut Tx, checkpoint: Checkpoint) -> Result {
         let refused = |why| ApiError::new(409, codes::CHECKPOINT_INVALID, format!("The checkpoint {why}."));
         let mut signers = self.countersigners.iter();
         let signer = signers.find(|(member, signer)| {
@@ -170,7 +168,7 @@ impl Chain {
     }
 
     /// Returns the 503 `AwaitingOwner` error, with the countersigners that have not signed the link with this count.
-    pub(super) fn awaiting(&self, count: u64) -> ApiError {
+    pub(crate) fn awaiting(&self, count: u64) -> ApiError {
         let late = self
             .countersigners
             .keys()
@@ -184,7 +182,7 @@ impl Chain {
         ApiError::new(503, codes::AWAITING_OWNER, message).with_header("retry-after", "1")
     }
 
-    pub(super) fn link(&self, tx: &mut Tx, count: u64) -> Result<Option<Link>> {
+    pub(crate) fn link(&self, tx: &mut Tx, count: u64) -> Result<Option<Link>> {
         stored(tx, &self.table(), &count.to_string())
     }
 
@@ -193,13 +191,7 @@ impl Chain {
     }
 }
 
-/// Returns an event that no other copy can contain. The node reruns a request with the same random bytes if its transaction
-/// is lost, so the event also depends on the state that the request has read.
-pub(super) fn unique_event(tx: &Tx, context: &AttestedContext) -> crypto::Zeroizing<[u8; 32]> {
-    context.random(&format!("link after {}", tx.base().tx_id()))
-}
-
-pub(super) fn stored<T: DeserializeOwned>(tx: &mut Tx, table: &str, key: &str) -> Result<Option<T>> {
+pub(crate) fn stored<T: DeserializeOwned>(tx: &mut Tx, table: &str, key: &str) -> Result<Option<T>> {
     let parse =
         |record: bytes::Bytes| serde_json::from_slice(&record).map_err(|why| records::invalid_record(table, why));
     tx.get(table, key.as_bytes()).map(parse).transpose()

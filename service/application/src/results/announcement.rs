@@ -18,12 +18,12 @@ use super::{
     store,
 };
 use crate::{
+    attested::hold,
     attested::{
         AdmittedRequest, AttestedContext, AttestedRequest, AttestedResult, ReleasedItem, bodies::WithSignedData,
         release,
     },
     authorisation::Principal,
-    countersigning::hold,
     option_status::require_consent,
     question_record,
     records::{self, MEMBERS_CERTS, invalid, text},

@@ -18,8 +18,8 @@ use super::{
     retention::is_retained,
 };
 use crate::{
+    attested::hold::result_obstacle,
     authorisation::{Principal, authorise},
-    countersigning::hold::result_obstacle,
     history::{encode_url_component, invalid_query_value},
     question_record::{QuestionRecord, index::QuestionIndex, is_asked},
     records::{self, TermsRecord, add_some},

@@ -6,7 +6,7 @@ use protocol::codes;
 
 use super::store;
 use crate::{
-    countersigning::hold,
+    attested::hold,
     option_status::require_consent,
     question_record::QuestionRecord,
     result_record::{ResultRecord, ResultState},

@@ -16,9 +16,9 @@ use super::{
     store,
 };
 use crate::{
+    attested::hold::require_signed_result,
     attested::{AttestedContext, AttestedResult, release_result},
     authorisation::{Principal, authorise_write, require_active_member},
-    countersigning::hold::require_signed_result,
     option_status::require_consent,
     question_consent::require_data_consent,
     records::{self, invalid},

@@ -347,13 +347,20 @@ async fn d153_withdrawal_is_complete_only_once_the_countersigning_profile_has_it
     study
         .cgs("laptop", &["consent", "give", CONTRACT])?
         .expect_success("cgs consent give")?;
+    // Data that was removed can be provided again.
+    study
+        .cgs("server", &["data", "remove", CONTRACT, "rows"])?
+        .expect_success("cgs data remove")?;
+    let again = ["data", "provide", CONTRACT, &file, "--raw", "--to", &store];
+    study.cgs("server", &again)?.expect_success("cgs data provide")?;
+    let request = study.room.full_request(&json!({}))?;
+    assert!(study.obtain(0, None, &study.key_path(), &request).await?.is_some());
     study.assert_audits_pass(0)?;
 
     study.nodes[0].kill()?;
     study.cgs("server", &withdraw)?.expect_success("cgs consent withdraw")?;
     assert_ne!(study.cgs("laptop", &withdraw)?.code, 0);
     study.nodes[0].start().await?;
-    let request = study.room.full_request(&json!({}))?;
     let waiting = study.post(0, None, &study.key_path(), &request).await?;
     assert_eq!(waiting.json()?["error"]["code"], "AwaitingOwner");
     assert_eq!(study.countersign(0).await?, Some(Verdict::Withdrawn));

@@ -8,13 +8,14 @@ import time
 from collections.abc import Iterator, Mapping
 from contextlib import ExitStack, closing, contextmanager
 from dataclasses import dataclass
+from functools import partial
 from typing import TYPE_CHECKING
 
 from cgs import CgsError, Refused
 from cgs.errors import is_outage
 
 from ..approval import CONSENT_MISSING, RefusalError
-from ..lease import ConsentWatch, Lease
+from ..lease import ConsentWatch, Lease, once_countersigned
 from ..model import ObstacleError, RunStoppedError
 from ..refusals import joining, opening
 from .members import INPUT_UNREADABLE, Leader, Member, Worker
@@ -57,7 +58,7 @@ class Pool:
             with joining():
                 roster = _wait_for_workers(question, leader)
             leader.gather(roster)
-            sources = _open(room, job, {}, readers)
+            sources = _open(room, job, {}, leader, readers)
             versions = {one.identifier: sources[one.file_name].version for one in job.inputs}
             leader.prepare(sources, versions)
             yield leader, versions
@@ -76,7 +77,7 @@ class Pool:
             worker.check_consent = resources.enter_context(watch).checkpoint
             try:
                 versions = worker.follow(status.member, Peer(*status.leader), lambda: _join(question, worker).digest)
-                worker.prepare(_open(room, job, versions, resources))
+                worker.prepare(_open(room, job, versions, worker, resources))
                 if not _join(question, worker).is_begun:
                     raise RunStoppedError("the service has not counted this attempt")
                 log.info("executing run %s as worker %d", question.id, status.member)
@@ -116,13 +117,16 @@ def _join(question: Question, member: Member) -> GroupStatus:
             time.sleep(1)
 
 
-def _open(room: CleanRoom, job: Job, versions: Mapping[str, str], resources: ExitStack) -> dict[str, RangeReader]:
+def _open(
+    room: CleanRoom, job: Job, versions: Mapping[str, str], member: Member, resources: ExitStack
+) -> dict[str, RangeReader]:
     """Opens the inputs. `versions` has the leader's choice for those whose later versions are approved."""
     readers = {}
     for one in job.inputs:
         version = versions.get(one.identifier, "granted") if one.allows_later_versions else one.version
         with opening(one):
-            readers[one.file_name] = resources.enter_context(closing(room._open_ranges(one.secret_id, version)))
+            reader = once_countersigned(member.check_consent, partial(room._open_ranges, one.secret_id, version))
+        readers[one.file_name] = resources.enter_context(closing(reader))
     return readers
 
 

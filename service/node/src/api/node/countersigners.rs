@@ -46,7 +46,7 @@ pub(crate) fn countersigners(request: WaitingRequest<'_>) -> HandlerFuture<'_> {
                 .await;
         }
         let mut tx = context.committed_tx();
-        let value = application::countersigning::status(&mut tx, &request.caller, &query.withdrawals)?;
+        let value = application::countersigning::status::chains(&mut tx, &request.caller, &query.withdrawals)?;
         with_tx_id(json(&Chains { value, seen }).untyped(), &tx)
     })
 }

@@ -9,8 +9,8 @@ use protocol::countersigning::Link;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::chain::{Chain, stored};
-use crate::attested::{AdmittedRequest, AttestedContext};
+use super::{AdmittedRequest, AttestedContext};
+use crate::countersigning::chain::{Chain, stored};
 
 /// With the ID of a lineage's first contract, the private table that maps a request's digest to its [`Ticket`].
 const TICKETS: &str = "held_requests-";
@@ -148,7 +148,8 @@ impl NewHold {
             held_since: Some(since),
             ..Link::default()
         };
-        let count = self.chain.append_disclosure(tx, context, link)?;
+        let event = unique_event(tx, context);
+        let count = self.chain.append_disclosure(tx, &*event, link)?;
         let ticket = Ticket {
             count,
             since,
@@ -176,6 +177,12 @@ impl NewHold {
     }
 }
 
+/// Returns an event that no other copy can contain. The node reruns a request with the same random bytes if its transaction
+/// is lost, so the event also depends on the state that the request has read.
+pub(crate) fn unique_event(tx: &Tx, context: &AttestedContext) -> crypto::Zeroizing<[u8; 32]> {
+    context.random(&format!("link after {}", tx.base().tx_id()))
+}
+
 /// Appends the link for a result that `tx` stores. A checkpoint that covered only the charge would let a host copy the
 /// service after it, and collect several noisy answers.
 ///
@@ -189,7 +196,8 @@ pub(crate) fn withhold_result(tx: &mut Tx, context: &AttestedContext, contract: 
         result: Some(vec![contract.to_owned(), id.to_owned()]),
         ..Link::default()
     };
-    chain.append_disclosure(tx, context, link).map(drop)
+    let event = unique_event(tx, context);
+    chain.append_disclosure(tx, &*event, link).map(drop)
 }
 
 /// Returns the 503 `AwaitingOwner` error if a countersigner has not signed the link that stored a result.

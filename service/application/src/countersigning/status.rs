@@ -1,0 +1,102 @@
+//! Tells a member what waits for a countersignature, and whether this copy has its withdrawals.
+
+use std::collections::BTreeSet;
+
+use crypto::PublicKey;
+use handler::{Caller, Result};
+use kv::Tx;
+use protocol::{
+    SecretId,
+    consent::ConsentItem,
+    countersigning::{COUNTERSIGNERS, ChainStatus, CountersignerStatus, WithdrawnItem},
+};
+
+use super::{
+    LAST_WITHDRAWALS,
+    chain::{self, Chain},
+};
+use crate::{
+    authorisation::authorise,
+    drafts::USER_DOCUMENT,
+    option_status::{self, EXECUTION},
+    records::{self, DocumentRecord, invalid},
+    runtime_options, secrets,
+    terms::{self, EffectiveTerms},
+};
+
+/// Maximum number of withdrawals that one query can check.
+const MAX_WITHDRAWALS: usize = 4096;
+
+/// Returns the state of every chain, for `POST /app/countersigners`.
+///
+/// # Errors
+/// Any error from [`authorise`]; 400 `InvalidInput`; 500 if a record is invalid.
+pub fn chains(tx: &mut Tx, caller: &Caller, withdrawals: &[WithdrawnItem]) -> Result<Vec<ChainStatus>> {
+    authorise(tx, caller)?;
+    if withdrawals.len() > MAX_WITHDRAWALS {
+        return Err(invalid(format!(
+            "withdrawals can have at most {MAX_WITHDRAWALS} items."
+        )));
+    }
+    let mut granting = BTreeSet::new();
+    for withdrawal in withdrawals {
+        granting.extend(granting_contract(tx, caller, withdrawal)?);
+    }
+    let mut statuses = Vec::new();
+    for (contract, _) in tx.entries(COUNTERSIGNERS) {
+        let chain = Chain::read_or_new(tx, &records::lossy(&contract))?;
+        let mut status = describe(tx, &chain, &caller.id)?;
+        let lacks_withdrawal = status.contracts().any(|contract| granting.contains(contract));
+        status.lacks_withdrawal = lacks_withdrawal;
+        statuses.push(status);
+    }
+    Ok(statuses)
+}
+
+fn describe(tx: &mut Tx, chain: &Chain, caller: &str) -> Result<ChainStatus> {
+    let successors = terms::successors(tx, chain.contract())?;
+    let in_force = EffectiveTerms::read(tx, successors.last().map_or(chain.contract(), String::as_str))?;
+    let mut countersigners = Vec::new();
+    let mut links = Vec::new();
+    for (member, countersigner) in chain.countersigners() {
+        let key = PublicKey::from_pem(&countersigner.public_key);
+        let count = chain.signed_by(member);
+        countersigners.push(CountersignerStatus {
+            member_id: in_force.current_id(member).to_owned(),
+            key_id: key.map_err(|why| records::invalid_record(COUNTERSIGNERS, why))?.id(),
+            count,
+            last_withdrawal: chain::stored(tx, LAST_WITHDRAWALS, &format!("{member}.{}", chain.contract()))?,
+        });
+        if in_force.current_id(member) == caller {
+            links = chain.links_from(tx, count)?;
+        }
+    }
+    Ok(ChainStatus {
+        contract_id: chain.contract().to_owned(),
+        valid_until: in_force.terms.valid_until.map(|end| end.0),
+        successors,
+        count: chain.length(),
+        countersigners,
+        links,
+        lacks_withdrawal: false,
+    })
+}
+
+/// Returns the contract under which the caller still grants an item, or `None` if it does not.
+fn granting_contract(tx: &mut Tx, caller: &Caller, withdrawal: &WithdrawnItem) -> Result<Option<String>> {
+    let latest = terms::latest(tx, &withdrawal.contract_id)?;
+    let is_granted = match &withdrawal.item {
+        ConsentItem::Execution => !option_status::has_withdrawn(tx, &latest, &caller.id)?,
+        ConsentItem::Secret { name } => {
+            secrets::locate(tx, &latest, &SecretId::new(&caller.id, name).to_string())?.is_some()
+        }
+        ConsentItem::Document { document_id, option } if option == EXECUTION => {
+            let accepted = records::get(tx, USER_DOCUMENT.accepted, document_id.as_bytes())?.unwrap_or_default();
+            let is_granted = runtime_options::approver_consents(tx, document_id, &accepted, &caller.principal());
+            let contract = DocumentRecord::new(&accepted).contract_id;
+            return Ok(contract.filter(|_| is_granted).map(str::to_owned));
+        }
+        ConsentItem::Document { .. } | ConsentItem::SealedText => false,
+    };
+    Ok(is_granted.then_some(latest))
+}
