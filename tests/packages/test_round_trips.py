@@ -13,7 +13,6 @@ from organisations import HOST, PATIENTS, TRUST, Organisation, partners
 #: How long the client and the node must both have been silent before the relay delivers the responses.
 DELAY_SECONDS = 0.1
 POLL_SECONDS = 0.01
-LIMITS = {"status": 8, "data provide": 15, "join": 25}
 #: The sizes of the TLS records that get no response: HTTP/2's SETTINGS acknowledgement and GOAWAY, and close_notify.
 UNANSWERED_BYTES = {31, 39, 24}
 
@@ -107,20 +106,7 @@ class Relay:
 
 
 def test_everyday_commands_stay_within_their_round_trips(tmp_path: Path) -> None:
-    # A node that stalls on one of several concurrent requests adds a round trip, but nothing can hide one.
-    for attempt in range(3):
-        directory = tmp_path / str(attempt)
-        directory.mkdir()
-        counts = measure(directory)
-        print(f"round trips: {counts}")
-        if all(0 < counts[command] <= limit for command, limit in LIMITS.items()):
-            return
-    message = f"{counts} exceeds {LIMITS}"
-    raise AssertionError(message)
-
-
-def measure(directory: Path) -> dict[str, int]:
-    with partners(directory) as everybody:
+    with partners(tmp_path) as everybody:
         relay = Relay(everybody.address)
         helio, ada = everybody[HOST], everybody["ada"]
         service = helio.json(f"cgs service create --name {HOST} --address {everybody.address} {TRUST}")
@@ -138,4 +124,7 @@ def measure(directory: Path) -> dict[str, int]:
         provide = relay.count(ada, "cgs data provide study patients.csv --allow-trusted-host")
         status = relay.count(ada, "cgs status")
         relay.listener.close()
-        return {"status": status, "data provide": provide, "join": join}
+        print(f"round trips: status {status}, data provide {provide}, join {join}")
+        assert 0 < status <= 8
+        assert provide <= 15
+        assert join <= 25
