@@ -1,5 +1,5 @@
 #!/bin/bash
-# Checks and proposes analyses under the contract `sample`. `answers.sh` runs this after the tutorial.
+# Checks and proposes analyses under the contract `sample`. `answers.sh` runs this after `first_query.sh`.
 set -eu
 ada() { cgs --profile ada "$@"; }
 

@@ -1,12 +1,12 @@
 #!/bin/bash
-# Runs inside `cgs dev --answers`: first the commands of the tutorial on private queries, from the file that is the only
-# argument, and then checks of tables and `people_1` questions under the empty contract `trial`.
+# Runs inside `cgs dev --answers`: first the queries under the contract `sample`, and then checks of tables and
+# `people_1` questions under the empty contract `trial`.
 set -eu
 ada() { cgs --profile ada "$@"; }
 birch() { cgs --profile birch "$@"; }
 
-bash -eu -o pipefail "$1"
-echo 'END OF TUTORIAL'
+bash "$(dirname "$0")/first_query.sh"
+echo 'END OF FIRST QUERY'
 bash "$(dirname "$0")/analyses.sh"
 
 # The sample has a table with the same name, in the same folder.

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import re
-import shlex
 import signal
 from pathlib import Path
 
@@ -12,8 +11,6 @@ import pytest
 
 import tools
 
-TUTORIAL = tools.REPOSITORY / "docs/tutorials/private-query.md"
-COMMANDS = re.compile(r"^```sh reader[^\n]*\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 TABLE = {
     "data": "ada/patients",
     "budget": "privacy of people",
@@ -110,8 +107,8 @@ def test_a_faulty_room_charges_once_and_answers_once(installed: tools.Installed,
         assert records[question] == records["code"]
 
 
-def check_tutorial(output: str) -> None:
-    """Compares the output of the tutorial with the figures that its text promises."""
+def check_first_query(output: str) -> None:
+    """Checks the margins, the answer and the remaining budget in the output of `first_query.sh`."""
     written, _, answers = output.partition("submitted query")
     assert "Preview from synthetic rows" in written
     # The author sees these lines when checking and when proposing, and then each approver sees them.
@@ -135,13 +132,10 @@ def test_two_parties_ask_and_read_an_answer(tmp_path: Path) -> None:
     script = tools.REPOSITORY / "tests/packages/answers.sh"
     files = tmp_path / "tmp"
     files.mkdir()
-    # The first block of the tutorial opens the shell in which the others are typed.
-    start, *blocks = COMMANDS.findall(TUTORIAL.read_text())
-    (tmp_path / "tutorial.sh").write_text("".join(blocks))
-    words: list[str | Path] = [*shlex.split(start), script, "tutorial.sh"]
+    words: list[str | Path] = [tools.CGS, "dev", "--answers", "--", "bash", script]
     output = tools.run(words, tmp_path, {"TMPDIR": str(files), "XDG_DATA_HOME": str(tmp_path)})
-    tutorial, _, said = output.partition("END OF TUTORIAL")
-    check_tutorial(tutorial)
+    first, _, said = output.partition("END OF FIRST QUERY")
+    check_first_query(first)
     for channel, people in (("letter", 303), ("app", 506)):
         [(count, margin)] = re.findall(rf"^checkups .* {channel} +(\d+) ± (\d+) ", said, re.MULTILINE)
         assert abs(int(count) - people) < 3 * int(margin), said

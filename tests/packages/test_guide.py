@@ -78,10 +78,14 @@ def test_the_guide_works_as_it_is_written(installed: tools.Installed, tmp_path: 
     # The guide continues with the clean room of the tutorial.
     with tools.trial([*line[2:]], tmp_path) as trial:
         reader = Reader(installed, tmp_path, trial.settings)
-        _, printed, listed, _, refused, _ = [reader.type(block) for block in steps]
+        _, printed, logged, _, refused, _ = [reader.type(block) for block in steps]
+        ada = "cgs --profile-dir dev/profiles --profile ada"
+        listed = reader.type(Block("sh", "", f"{ada} key-release list trial\n{ada} event list trial"))
         reader.compile(examples)
         said = [reader.type(block) for block in examples]
     assert f"```text\n{printed}```" in TUTORIAL.read_text()
+    for entry in ("received secret ada_patients", "received secret ada_password", "event trial"):
+        assert entry in logged
     assert "_patients" in listed
     assert '{"rows":3}' in listed
     assert "ConsentMissing" in refused
@@ -93,7 +97,7 @@ def test_the_guide_works_as_it_is_written(installed: tools.Installed, tmp_path: 
     assert said[6] == "Accepted\n"
     assert said[7].startswith("SecretNotFound ")
     assert "`cgs secret list`" in said[7]
-    assert "hunter2" not in "".join([printed, listed, refused, *said])
+    assert "hunter2" not in "".join([printed, logged, listed, refused, *said])
 
 
 def test_the_guide_shows_the_examples_as_they_are() -> None:

@@ -1,4 +1,4 @@
-"""The tutorial on jobs and the examples in `examples/jobs`."""
+"""Jobs in a simulated clean room, and the examples in `examples/jobs`."""
 
 from __future__ import annotations
 
@@ -6,7 +6,6 @@ import csv
 import json
 import os
 import re
-import shlex
 import shutil
 from typing import TYPE_CHECKING
 
@@ -18,7 +17,6 @@ if TYPE_CHECKING:
     from pathlib import Path
 
 EXAMPLES = tools.REPOSITORY / "examples/jobs"
-TUTORIAL = (tools.REPOSITORY / "docs/tutorials/first-job.md").read_text()
 PLAIN_RESULTS = """
 import json, pandas as pd, statsmodels.api as sm
 people = pd.read_csv("patients.csv").merge(pd.read_csv("claims.csv")).query("age >= 50")
@@ -37,29 +35,6 @@ received = xgboost.Booster({"nthread": 1}, model_file="result/outputs/model.json
 columns = test["readmitted"], plain.predict_proba(test[features])[:, 1], received.inplace_predict(test[features])
 print(json.dumps([column.tolist() for column in columns]))
 """
-# Continues the tutorial with a faulty query, a failing run and a refresh.
-AFTER_TUTORIAL = r"""
-birch() { cgs --profile birch "$@"; }
-echo 'SELECT sum(refils) FROM claims' > sum.sql
-! birch job propose trial sum.sql || exit 1
-echo 'SELECT count(*) FROM claims JOIN patients ON claims.person = patients.ward' > sum.sql
-! birch job propose trial sum.sql || exit 1
-echo 'SELECT sum(CAST(plan AS INTEGER)) FROM claims' > sum.sql
-! birch job try sum.sql --contract trial --input birch/claims=sample-claims.csv 2> tried.txt || exit 1
-birch job propose trial sum.sql --runs 2
-birch job approve trial sum
-birch result review trial "$(birch job run trial sum --wait)" > failed.txt
-birch job propose trial sum.sql --error-details
-tail -n 1 sample-claims.csv >> claims.csv
-birch data provide trial claims.csv
-birch job list trial
-! birch job run trial sum || exit 1
-"""
-
-
-def blocks(fence: str) -> list[str]:
-    """Returns the tutorial's code blocks whose fence starts with this text."""
-    return re.findall(rf"^```{fence}[^\n]*\n(.*?)^```$", TUTORIAL, re.MULTILINE | re.DOTALL)
 
 
 def read_rows(file: Path) -> list[dict[str, str]]:
@@ -80,19 +55,22 @@ def run_example(name: str, directory: Path, *arguments: str) -> tuple[Path, str]
 
 
 @pytest.mark.usefixtures("installed")
-def test_tutorial_works_as_written(tmp_path: Path) -> None:
-    [script] = blocks("python reader")
-    assert script == (EXAMPLES / "regression/train.py").read_text()
-    (tmp_path / "train.py").write_text(script)
-    shutil.copy(EXAMPLES / "tables.py", tmp_path)
-    # The second block opens the shell in which the remaining blocks are typed.
-    generate, start, *steps = blocks("sh reader")
-    (tmp_path / "tutorial.sh").write_text("".join(steps) + AFTER_TUTORIAL)
-    tools.run([*shlex.split(generate)], tmp_path)
-    output = tools.run([*shlex.split(start), "-eu", "tutorial.sh"], tmp_path)
-    for line in "".join(blocks("text")).splitlines():
-        assert line.removesuffix("…") in output, output
+def test_job_goes_from_imported_tables_to_a_statement(tmp_path: Path) -> None:
+    shutil.copy(EXAMPLES / "regression/train.py", tmp_path)
+    tools.run(["python3", EXAMPLES / "tables.py"], tmp_path)
+    start = "dev --jobs --data ada/patients=patients.csv --data birch/claims=claims.csv -- bash"
+    output = tools.run([tools.CGS, *start.split(), tools.REPOSITORY / "tests/packages/first_job.sh"], tmp_path)
     for expected in (
+        "note: The rows of ada/patients and birch/claims are synthetic.",
+        "Wrote job-output/outputs/coefficients.csv ",
+        "parameter:      min_age is a whole number from 40 to 70.",
+        "runs:           At most 3 runs. A run counts even if the script fails.",
+        "errors:         A failed run shows the error's class, file and line, but not its message.",
+        "Standard output:",
+        "  | fitted on 2539 people",
+        "  | term,coefficient,standard_error",
+        "  | Intercept,-2.706",
+        "  | age,0.041",
         "Did you mean claims.refills?",
         "person (integer) with patients.ward (text)",
         "warning: The job shows error messages",

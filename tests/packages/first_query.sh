@@ -1,0 +1,30 @@
+#!/bin/bash
+# Takes one SQL query from its check to an opened answer, under the contract `sample`. `answers.sh` runs this first.
+set -eu -o pipefail
+
+cat > costs.sql <<'END'
+SELECT p.ward, SUM(c.amount) AS claimed
+FROM patients p JOIN claims c USING (person)
+WHERE p.age >= $youngest
+GROUP BY p.ward
+END
+
+cgs --profile birch analysis check sample costs.sql --parameter youngest=18..70 --bound claimed=0..3000
+
+cgs --profile birch analysis propose sample costs.sql --parameter youngest=18..70 --bound claimed=0..3000 \
+    --title "Costs by ward" --unit claimed=EUR
+
+for party in ada birch; do
+    cgs --profile $party user-document show sample.costs
+    cgs --profile $party user-document vote sample.costs --accept
+done
+
+cgs --profile birch ask sample costs youngest=40
+
+cgs --profile ada ask sample costs youngest=40 --wait
+
+cgs --profile ada result approve sample costs-147e15fe4f2e
+
+cgs --profile birch result open sample costs-147e15fe4f2e
+
+cgs --profile birch contract show sample
