@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import csv
-import re
-import shlex
 from collections import defaultdict
 from statistics import mean
 from typing import TYPE_CHECKING
@@ -12,35 +10,11 @@ from typing import TYPE_CHECKING
 import pytest
 
 import tools
-from ports import free_port
+from member_guides import follow
+from organisations import partners
 
 if TYPE_CHECKING:
     from pathlib import Path
-
-GUIDE = (tools.REPOSITORY / "docs/members/spark.md").read_text()
-#: The guide's prerequisites. The node is not a job of the reader's shell.
-TWO_MEMBERS = """
-cgs node init . --strict --founder ada --address $ADDRESS
-cgs member keygen ada
-cgs member keygen birch
-cgs node --config node.json > node.log 2>&1 &
-trap "kill $! \\$(jobs -p)" EXIT
-disown
-curl --silent --insecure --fail --retry 60 --retry-delay 1 --retry-all-errors https://$ADDRESS/node/ready/gov
-log_in() {
-    cgs login "$@" --strict --member-cert $1_cert.pem --member-key $1_privk.pem
-    cgs profile use $1
-    cgs service verify --accept virtual-platform
-    cgs member activate
-}
-log_in ada --url https://$ADDRESS --service-cert service_cert.pem
-cgs service open
-cgs member add birch --cert birch_cert.pem --encryption-key birch_enc_pubk.pem --vote
-cgs member invite birch --file invitation.json
-log_in birch --invitation invitation.json
-mkdir empty
-cd empty
-"""
 
 
 def read_rows(file: Path) -> list[dict[str, str]]:
@@ -50,13 +24,15 @@ def read_rows(file: Path) -> list[dict[str, str]]:
 
 def test_guide_works_as_written(tmp_path: Path) -> None:
     tools.spark_python()
-    script = TWO_MEMBERS
-    for actor, file, text in re.findall(r"^```\w+ (\w+)(?: file=(\S+))?\n(.*?)^```$", GUIDE, re.MULTILINE | re.DOTALL):
-        script += f"printf %s {shlex.quote(text)} > {file}\n" if file else f"cgs profile use {actor}\n{text}"
-    script = script.replace("--work-dir /dev/shm", f"--work-dir {tmp_path}") + "wait\n"
-    settings = {"ADDRESS": f"127.0.0.1:{free_port()}", "CGS_PROFILE_DIR": str(tmp_path / "profiles")}
-    tools.run(["timeout", str(9 * tools.LIMIT), "bash", "-euc", script], tmp_path, settings)
-    assert f"```text\n{(tmp_path / 'empty/wards/outputs/result.csv').read_text()}```" in GUIDE
+    with partners(tmp_path) as everybody:
+        follow("spark.md", everybody)
+        everybody["birch"].run("cgs result open big wards --to wards")
+        everybody.send("wards.sql", "ada")
+        everybody.send("bills.csv", "ada")
+        samples = "--input ada/stays=stays --input birch/bills=bills.csv"
+        everybody["ada"].type(f"cgs job try wards.sql --engine spark {samples} --set min_group=20")
+    assert (tmp_path / "ada/job-output/outputs/result.csv").read_text() == "ward,total\nheart,36007.5\n"
+    assert (tmp_path / "birch/wards/outputs/result.csv").read_text() == "ward,total\nheart,36007.50\n"
 
 
 def test_example_equals_a_calculation_on_the_plain_files(tmp_path: Path) -> None:

@@ -155,10 +155,26 @@ two_members() {
 }
 
 # The contract from docs/members/join.md.
-pledge_is_accepted() {
+pledge_is_proposed() {
     as ada
     echo 'Neither party will sell the data.' | cgs contract create pledge --file - --text
     cgs contract propose pledge --vote
+}
+
+pledge_is_accepted() {
+    pledge_is_proposed
+    agree birch
+}
+
+# The members of "Run a pilot".
+pilot_service() {
+    mkdir -p "$world/at/desk"
+    found helio
+    join ada helio
+    join birch helio ada
+}
+
+birch_agrees() {
     agree birch
 }
 
