@@ -1,4 +1,4 @@
-"""Ports for servers that a test starts. `tests/suites/src/ports.rs` explains the rules, which both files follow."""
+"""Ports for servers that a test starts. `tests/support/src/ports.rs` explains the rules, which both files follow."""
 
 from __future__ import annotations
 

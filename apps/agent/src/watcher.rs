@@ -4,8 +4,6 @@
 pub(crate) mod chat;
 mod contract_expiry;
 pub(crate) mod mail;
-#[cfg(test)]
-mod mail_server;
 mod news;
 pub(crate) mod pending;
 pub(crate) mod receivers;

@@ -2,7 +2,6 @@
 //! so signing is tested only up to the request to the service.
 
 mod colleagues;
-mod company;
 mod effects;
 mod signing_in;
 
@@ -11,10 +10,10 @@ use std::{fs, sync::Arc, time::Duration};
 use agent::{Agent, Settings, SigningGuard as _};
 use axum::body::{Body, to_bytes};
 use client::{Profile, Profiles, TxId};
-use company::{CLIENT_ID, MockProvider};
 use crypto::{Curve, SigningKey, issue};
 use http::{Request, StatusCode, header};
 use serde_json::json;
+use test_support::oidc::{CLIENT_ID, MockProvider};
 use web_ui::FormPermission;
 
 use crate::{

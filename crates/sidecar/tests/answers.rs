@@ -2,14 +2,11 @@
 
 #![allow(clippy::unwrap_used, reason = "a panic is the failure report of a test")]
 
-#[path = "../../client/tests/common/mod.rs"]
-mod common;
-
 use std::{net::SocketAddr, path::Path};
 
-use common::{CannedResponses, Keys, MockServer, NO_RESPONSE};
 use serde_json::{Value, json};
 use sidecar::{CleanRoom, Credentials, Link, Trust, serve};
+use test_support::service::{CannedResponses, Keys, MockServer, NO_RESPONSE};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::{TcpListener, TcpStream},

@@ -2,16 +2,13 @@
 
 #![allow(clippy::unwrap_used, reason = "a panic is the failure report of a test")]
 
-#[path = "../../client/tests/common/mod.rs"]
-mod common;
-
 use std::{path::Path, time::Duration};
 
 use client::{ClientError, pin::Fork};
-use common::{CannedResponses, Keys, MockServer};
 use protocol::custody::{CustodyHead, HEADER};
 use serde_json::json;
 use sidecar::{CleanRoom, Credentials, Link, SidecarError, Trust};
+use test_support::service::{CannedResponses, Keys, MockServer};
 
 const MEMBERS: &str = "/gov/service/members?api-version=2024-07-01";
 

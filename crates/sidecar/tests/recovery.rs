@@ -6,20 +6,17 @@
     reason = "a panic is the failure report of a test"
 )]
 
-#[path = "../../client/tests/common/mod.rs"]
-mod common;
-
 use std::{path::Path, time::Duration};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use client::{ClientError, Receipt, pin::Pin};
-use common::{
+use serde_json::{Value, json};
+use sidecar::{CleanRoom, Credentials, Discovery, Link, SidecarError, Trust};
+use test_support::service::{
     CannedResponses, Keys, MockServer, NO_RESPONSE,
     consortium::{Consortium, OpenServiceProposal, recoveries, recovery, with_endorsements},
     receipt, receipt_path,
 };
-use serde_json::{Value, json};
-use sidecar::{CleanRoom, Credentials, Discovery, Link, SidecarError, Trust};
 
 /// Long enough for a clean room that has blocked a service to become due for its first recheck of that service.
 const PAUSE: Duration = Duration::from_millis(1200);

@@ -101,7 +101,7 @@ mod tests {
     use base64::prelude::*;
 
     use super::*;
-    use crate::stand_in::Server;
+    use test_support::http::Server;
 
     #[test]
     fn service_account_gets_token_on_behalf_of_user() {

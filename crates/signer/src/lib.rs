@@ -24,10 +24,6 @@ mod google;
 mod http;
 mod reference;
 
-#[cfg(test)]
-#[path = "../tests/common/mod.rs"]
-mod stand_in;
-
 mod error;
 mod token;
 mod vault;

@@ -7,18 +7,16 @@
     reason = "a panic is the failure report of a test"
 )]
 
-mod common;
-
 use std::{path::Path, time::Duration};
 
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
-use common::{
-    Reply, Server,
-    vault::{Vault, error, throttled},
-};
 use crypto::{Curve, SigningKey};
 use serde_json::json;
 use signer::{KeyReference, OpenKey, Result, SignerError};
+use test_support::{
+    azure::vault::{Vault, error, throttled},
+    http::{Reply, Server},
+};
 
 fn reference(url: &str) -> KeyReference {
     KeyReference::parse(Path::new(url)).unwrap().unwrap()

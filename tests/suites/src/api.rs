@@ -164,6 +164,12 @@ impl Api {
         })
     }
 
+    /// Waits until the application responds. Returns `false` if `timeout` passes first.
+    pub(crate) async fn opens_within(&self, timeout: Duration) -> Result<bool> {
+        let is_open = || async { Ok(self.get("/node/ready/app").await?.status == 204) };
+        test_support::wait::until(timeout, is_open).await
+    }
+
     /// Sends a GET request.
     ///
     /// # Errors

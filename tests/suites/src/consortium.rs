@@ -1,9 +1,6 @@
 //! Governance steps that open a service.
 
-use std::{
-    path::PathBuf,
-    time::{Duration, Instant},
-};
+use std::{path::PathBuf, time::Duration};
 
 use serde_json::{Value, json};
 
@@ -156,12 +153,8 @@ impl Consortium {
 }
 
 async fn wait_until_open(api: &Api) -> Result<()> {
-    let asked = Instant::now();
-    while asked.elapsed() < OPEN_TIMEOUT {
-        if api.get("/node/ready/app").await?.status == 204 {
-            return Ok(());
-        }
-        tokio::time::sleep(Duration::from_millis(10)).await;
+    if api.opens_within(OPEN_TIMEOUT).await? {
+        return Ok(());
     }
     Err(format!("the application does not answer {OPEN_TIMEOUT:?} after the vote to open").into())
 }

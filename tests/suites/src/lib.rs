@@ -17,7 +17,6 @@ mod idp;
 mod log;
 mod member;
 mod node;
-mod ports;
 mod processor;
 mod readable_state;
 mod recovery;
@@ -40,13 +39,13 @@ pub use idp::{Idp, IssuerBehaviour};
 pub use log::wait_for_text;
 pub use member::{KeyFolder, Member};
 pub use node::Node;
-pub use ports::reserve_port;
 pub use processor::{Processor, guest_evidence};
 pub use readable_state::ReadableState;
 pub use recovery::wait_until_recovered;
 pub use servers::{Azurite, Minio, ServerCertificate, Vault};
 pub use session::{Protocol, Session};
 pub use settings::Settings;
+pub use test_support::ports::reserve_port;
 pub use tokens::TokenKey;
 pub use tools::{
     ChildGuard, PROGRAM_TIMEOUT, ProgramOutput, audit_report, cgs, cgs_binary, copy_directory, evidence, launched_by,

@@ -1,7 +1,7 @@
 //! Recovers a service from its ledger, using CCF's recovery API.
 
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use serde_json::{Value, json};
@@ -133,13 +133,8 @@ impl Consortium {
 /// # Errors
 /// If the node exits, or is not ready within a minute.
 pub async fn wait_until_recovered(node: &Node) -> Result<()> {
-    let api = node.api(None)?;
-    let started = Instant::now();
-    while started.elapsed() < PRIVATE_RECOVERY_TIMEOUT {
-        if api.get("/node/ready/app").await?.status == 204 {
-            return Ok(());
-        }
-        tokio::time::sleep(Duration::from_millis(10)).await;
+    if node.api(None)?.opens_within(PRIVATE_RECOVERY_TIMEOUT).await? {
+        return Ok(());
     }
     Err(format!(
         "the service is not open {PRIVATE_RECOVERY_TIMEOUT:?} after the last share:\n{}",

@@ -1,9 +1,5 @@
 //! Tests the team portal against a real service over HTTPS, with two lawyers and an engineer from one company.
 
-#[path = "../../../apps/web-desk/src/tests/company.rs"]
-#[expect(dead_code, reason = "the unit tests of the desk use all of it")]
-mod company;
-
 use std::{
     fs::{self, File},
     path::{Path, PathBuf},
@@ -11,9 +7,9 @@ use std::{
     time::{Duration, Instant},
 };
 
-use company::{CLIENT_ID, MockProvider};
 use serde_json::{Value, json};
 use suites::{API_VERSION, ChildGuard, Member, Node, Result, cgs, cgs_binary, open_service, run};
+use test_support::oidc::{CLIENT_ID, MockProvider};
 
 use crate::sidecar::near::MockJsonServer;
 
@@ -363,6 +359,7 @@ fn assert_visible_forms_are_permitted(reader: &Browser, proposal: &str) -> Resul
         "/ui",
         "/ui/contracts",
         "/ui/contracts/trial",
+        "/ui/contracts/trial/data",
         "/ui/drafts/new",
         "/ui/members",
         "/ui/service",

@@ -288,7 +288,7 @@ mod tests {
     };
 
     use super::*;
-    use crate::watcher::mail_server::MailServer;
+    use test_support::smtp::MailServer;
 
     /// Starts a mock STARTTLS mail server for `localhost`, writes its certificate to `directory`, and returns its port.
     async fn serve(server: MailServer, directory: &Path) -> u16 {

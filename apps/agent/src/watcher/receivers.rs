@@ -417,7 +417,8 @@ mod tests {
     use tokio::net::TcpListener;
 
     use super::*;
-    use crate::watcher::{mail_server::MailServer, pending::HeldSignature};
+    use crate::watcher::pending::HeldSignature;
+    use test_support::smtp::MailServer;
 
     const URL: &str = "https://service.example";
 

@@ -5,9 +5,10 @@ use std::{fs, time::Duration};
 use agent::SigningGuard as _;
 use http::{Request, StatusCode};
 use serde_json::{Value, json};
+use test_support::oidc::CLIENT_ID;
 use web_ui::FormPermission;
 
-use super::{Browser, TestPortal, company::CLIENT_ID};
+use super::{Browser, TestPortal};
 use crate::{authorization::FormAuthorization, saved_forms::SavedForm};
 
 #[tokio::test]

@@ -8,8 +8,6 @@
     reason = "a panic is the failure report of a test"
 )]
 
-#[path = "../../../ledger/tests/common/ccf.rs"]
-mod ccf;
 mod damage;
 
 use std::{
@@ -20,6 +18,7 @@ use std::{
 
 use serde_json::{Value, json};
 use tempfile::TempDir;
+use test_support::ccf;
 
 use crate::support::{CommandOutput, Node, TestUser, copy, free_port, http, login, open_service};
 use damage::{DAMAGES, Damage, DamagedCopy};

@@ -6,14 +6,13 @@ use client::{API_VERSION, Body, ClientError, Connection, Identity, PinPolicy, Se
 use crypto::{Curve, SigningKey, issue::self_signed};
 use http::Method;
 use serde_json::json;
+use test_support::service::{CannedResponses, Keys, MockServer, NO_RESPONSE, json, receipt, receipt_path, validity};
 use tokio::{
     io::{AsyncReadExt, copy_bidirectional},
     net::{TcpListener, TcpSocket, TcpStream},
     sync::watch,
     time::{sleep, timeout},
 };
-
-use crate::common::{CannedResponses, Keys, MockServer, NO_RESPONSE, json, receipt, receipt_path, validity};
 
 const LIST: &str = "/app/contracts";
 const DRAFT: &str = "/app/contracts/c";
@@ -413,7 +412,7 @@ async fn profile_remembers_last_responding_node() {
     let lost = closed_url();
     let server = MockServer::start(&keys, answers).await;
     let directory = tempfile::tempdir().unwrap();
-    let profiles = crate::common::profiles(directory.path(), &lost, &keys.service);
+    let profiles = test_support::service::profiles(directory.path(), &lost, &keys.service);
     let id = keys.service.public_key().unwrap().id();
     profiles
         .remember(

@@ -3,12 +3,11 @@
 use client::{ClientError, Connection, NodePolicy, trust_on_first_use};
 use crypto::{Curve, SigningKey};
 use serde_json::{Value, json};
+use test_support::service::{CannedResponses, Keys, MockServer};
 use tokio::{
     io::copy_bidirectional,
     net::{TcpListener, TcpStream},
 };
-
-use crate::common::{CannedResponses, Keys, MockServer};
 
 const QUOTE: &str = "/node/quotes/self";
 const HOST_DATA: &str = "73973b78d70cc68353426de188db5dfc57e5b766e399935fb73a61127ea26d20";

@@ -9,8 +9,7 @@ use client::{
 };
 use protocol::custody::{CustodyEvent, CustodyHead, CustodyRecord, PageEntry};
 use serde_json::json;
-
-use crate::common::{CannedResponses, Keys, MockServer, profiles};
+use test_support::service::{CannedResponses, Keys, MockServer, profiles};
 
 /// Returns the responses of a service whose chain has one entry for each nonce, and one entry on each page.
 fn chain(nonces: &[&str]) -> CannedResponses {

@@ -9,8 +9,7 @@ use std::{
 use client::{ClientError, Connection, Identity};
 use crypto::{Certificate, Curve, PublicKey, SigningKey, cose::Sign1, issue::self_signed};
 use signer::{ExternalKey, SignerError};
-
-use crate::common::{CannedResponses, Keys, MockServer, validity};
+use test_support::service::{CannedResponses, Keys, MockServer, validity};
 
 const DELAY: Duration = Duration::from_millis(400);
 

@@ -1,8 +1,7 @@
 //! Tests that a live stream resumes after a lost connection only if the service still has the entries already received.
 
 use client::{ClientError, Connection, Event, Events, Follow, Service, Update};
-
-use crate::common::{CannedResponses, Keys, MockServer};
+use test_support::service::{CannedResponses, Keys, MockServer};
 
 const AT_7: &str = "/app/contracts/c/events?from_seqno=7&to_seqno=7";
 

@@ -8,8 +8,9 @@ use std::{
 use client::{Answer, Body, ClientError, LiveService, PinPolicy, ProfileSource, Service};
 use http::Method;
 use serde_json::json;
-
-use crate::common::{CannedResponses, Keys, MockServer, NO_RESPONSE, json as text, profiles, receipt, receipt_path};
+use test_support::service::{
+    CannedResponses, Keys, MockServer, NO_RESPONSE, json as text, profiles, receipt, receipt_path,
+};
 
 const PATH: &str = "/app/x";
 const UNCERTAIN: &str = r#"{"error":{"code":"TransactionReplicationFailed","message":""}}"#;

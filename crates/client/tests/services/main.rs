@@ -7,9 +7,6 @@
     reason = "a panic is the failure report of a test"
 )]
 
-#[path = "../common/mod.rs"]
-mod common;
-
 mod addresses;
 mod attested_nodes;
 mod custody;

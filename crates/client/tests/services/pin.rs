@@ -3,8 +3,7 @@
 use std::path::Path;
 
 use client::{ClientError, PinPolicy, Receipt, Service};
-
-use crate::common::{CannedResponses, Keys, MockServer, json, profiles, receipt, receipt_path};
+use test_support::service::{CannedResponses, Keys, MockServer, json, profiles, receipt, receipt_path};
 
 const NETWORK: &str = r#"{"service_status":"Open","service_certificate":""}"#;
 

@@ -1,8 +1,7 @@
 //! Tests that requests that widen access carry the transaction that the client last read (D56).
 
 use client::{ClientError, Connection, Service, Switch, with_precondition};
-
-use crate::common::{CannedResponses, Keys, MockServer, NO_RESPONSE};
+use test_support::service::{CannedResponses, Keys, MockServer, NO_RESPONSE};
 
 const STATUS: &str = "/app/contracts/c/runtimeoptions/execution/status";
 const GIVE: &str = "/app/contracts/c/runtimeoptions/execution/enable?if_unchanged_since=2.7";

@@ -4,8 +4,7 @@ use std::path::Path;
 
 use client::{API_VERSION, ClientError, NodePolicy, PinPolicy, Profiles, Receipt, Service};
 use serde_json::{Value, json};
-
-use crate::common::{
+use test_support::service::{
     CannedResponses, Keys, MockServer,
     consortium::{Consortium, NO, OpenServiceProposal, YES, member, recoveries, recovery, with_endorsements},
     profiles, receipt, receipt_path,

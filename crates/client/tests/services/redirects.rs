@@ -3,8 +3,7 @@
 use client::{Body, ClientError, Connection};
 use http::Method;
 use serde_json::json;
-
-use crate::common::{CannedResponses, Keys, MockServer};
+use test_support::service::{CannedResponses, Keys, MockServer};
 
 const DRAFT: &str = "/app/contracts/c?a=%C3%A9&b";
 

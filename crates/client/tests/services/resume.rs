@@ -7,8 +7,7 @@ use client::{
 };
 use crypto::{Curve, SigningKey, issue::self_signed};
 use serde_json::{Value, json};
-
-use crate::common::{CannedResponses, Keys, MockServer, json, profiles, receipt, receipt_path, validity};
+use test_support::service::{CannedResponses, Keys, MockServer, json, profiles, receipt, receipt_path, validity};
 
 const PATH: &str = "/node/service/resume";
 

@@ -16,8 +16,7 @@ use ledger::{
     tables,
 };
 use tempfile::TempDir;
-
-use crate::ccf::{CcfLedger, CcfVersion};
+use test_support::ccf::{CcfLedger, CcfVersion};
 
 /// A service with 74 transactions that was recovered at 29. It has a snapshot at 61, whose evidence starts the open
 /// chunk `ledger_62`.

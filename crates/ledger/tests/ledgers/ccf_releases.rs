@@ -15,11 +15,9 @@ use ledger::{
     tables,
     verify::{Options, Report, Validator, Voucher, verify_directories},
 };
+use test_support::ccf::{CcfLedger, CcfVersion, MlDsaIdentity};
 
-use crate::{
-    ccf::{CcfLedger, CcfVersion, MlDsaIdentity},
-    common::{EOL, EXPIRED, FLIPFLOP, LedgerCopy, PLAIN, RECOVERED, ledger, service, stride},
-};
+use crate::common::{EOL, EXPIRED, FLIPFLOP, LedgerCopy, PLAIN, RECOVERED, ledger, service, stride};
 
 /// Verifies a ledger and each of its prefixes that ends with a signature, since every such prefix was once the complete
 /// ledger.

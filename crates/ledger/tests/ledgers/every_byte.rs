@@ -15,12 +15,10 @@ use ledger::{
     tables,
     verify::{Options, Validator, Voucher, verify_directories},
 };
+use test_support::ccf::{CcfLedger, CcfVersion};
 
-use crate::{
-    ccf::{CcfLedger, CcfVersion},
-    common::{
-        EOL, EXPIRED, FLIPFLOP, LedgerCopy, PLAIN, RECOVERED, decoded, entries, ledger, secrets, service, stride,
-    },
+use crate::common::{
+    EOL, EXPIRED, FLIPFLOP, LedgerCopy, PLAIN, RECOVERED, decoded, entries, ledger, secrets, service, stride,
 };
 
 /// The number of transactions at the start of [`EOL`] that these tests modify. They include two recoveries.

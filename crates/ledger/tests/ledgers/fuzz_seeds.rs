@@ -16,9 +16,9 @@ use ledger::{
     tables,
 };
 use serde_json::json;
+use test_support::ccf::{CcfLedger, CcfVersion};
 
 use crate::{
-    ccf::{CcfLedger, CcfVersion},
     common::{LedgerCopy, PLAIN, RECOVERED, certificate, decoded, entries, secrets, service},
     own::VALIDITY,
 };

@@ -8,8 +8,6 @@
     reason = "a panic is the failure report of a test"
 )]
 
-#[path = "../common/ccf.rs"]
-mod ccf;
 #[path = "../common/mod.rs"]
 mod common;
 #[path = "../common/own.rs"]

@@ -1,14 +1,7 @@
 //! Tests against the Azure mocks, and against a vault that misbehaves. The end-to-end suite uses a real Vault.
 
-#[path = "../../tests/common/mod.rs"]
-mod mocks;
-#[path = "../../../signer/tests/common/mod.rs"]
-mod signer_mocks;
-
 mod azure;
 mod vault;
-
-use net::proxy::client_builder as http_client;
 
 use super::*;
 

@@ -82,7 +82,7 @@ mod tests {
     use serde_json::Value;
 
     use super::*;
-    use crate::stand_in::Server;
+    use test_support::http::Server;
 
     #[test]
     fn application_authenticates_with_secret_or_certificate() {

@@ -1,11 +1,9 @@
 use std::{fs, os::unix::fs::PermissionsExt as _, path::Path};
 
 use serde_json::json;
+use test_support::azure::entra::{self, CLIENT, claims};
 
-use crate::{
-    azure::*,
-    stand_in::entra::{self, CLIENT, claims},
-};
+use crate::azure::*;
 
 const SCOPE: &str = "https://vault.azure.net/.default";
 

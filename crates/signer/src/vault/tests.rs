@@ -6,14 +6,12 @@ use std::{
 };
 
 use crypto::Curve;
-
-use crate::{
-    stand_in::{
-        entra::{access_token, claims},
-        vault::Vault,
-    },
-    vault::*,
+use test_support::azure::{
+    entra::{access_token, claims},
+    vault::Vault,
 };
+
+use crate::vault::*;
 
 /// Environment variable that marks the child test process, whose `PATH` starts with the test's mock programs.
 const IS_ALONE: &str = "CGS_TEST_IS_ALONE";

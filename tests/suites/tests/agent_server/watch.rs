@@ -1,11 +1,8 @@
 //! Tests how the agent monitors its service: sending notifications and detecting a rollback.
 
-#[path = "../../../../apps/agent/src/watcher/mail_server.rs"]
-mod mail_server;
-
-use mail_server::MailServer;
 use serde_json::{Value, json};
 use suites::{Result, action, copy_directory};
+use test_support::smtp::MailServer;
 
 use super::{AgentFixture, body_text, error_code, propose, wait_until};
 use crate::sidecar::near::MockJsonServer;

@@ -1,7 +1,5 @@
 //! Tests for members whose signing key is in a PKCS #11 token, a key vault or a passphrase-protected file.
 
-#[path = "../../../../crates/signer/tests/common/mod.rs"]
-pub(crate) mod common;
 mod token;
 mod vault;
 

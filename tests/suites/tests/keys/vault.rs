@@ -3,8 +3,8 @@
 use serde_json::Value;
 use suites::Result;
 
-use crate::keys::common::vault::Vault;
 use crate::keys::{KeyFixture, has_plain_key};
+use test_support::azure::vault::Vault;
 
 impl KeyFixture {
     /// Removes the key or certificate version from the profile, to mimic profiles written by older software versions.

@@ -3,25 +3,22 @@
 //! Azurite serves the file. Entra, Key Vault and `skr` are mocks, which get the configuration that `cgs data setup`
 //! prints.
 
-#[path = "../../../../crates/owner-services/tests/common/mod.rs"]
-mod mocks;
-
 use std::fs;
 
 use serde_json::{Value, json};
 use simulated_guest::Claims;
-use suites::{Azurite, Result, http_client, run};
+use suites::{Azurite, Result, run};
+use test_support::azure::entra::start_app_service;
+use test_support::azure::federation::{CLIENT, Entra, PRINCIPAL, TENANT};
+use test_support::azure::key_vault::KeyVault;
+use test_support::azure::skr::{ATTESTATION_URL, Skr};
+use test_support::{http::Server, tls::Tls};
 
 use super::cloud_account::{CloudAccount, values};
 use super::outputs::store_output;
 use super::owner::{data_key_in, text};
 use super::scene::{read, refusal};
 use super::service::{APPROVED, CONTRACT, Service};
-use crate::keys::common as signer_mocks;
-use mocks::Tls;
-use mocks::entra::{CLIENT, Entra, PRINCIPAL, TENANT};
-use mocks::key_vault::KeyVault;
-use mocks::skr::{ATTESTATION_URL, Skr};
 
 const DATA: &str = "claim,amount\n1,120\n2,80\n";
 const REFUSED: &str = "OwnerServiceRefused";
@@ -34,7 +31,7 @@ struct Tenant {
     vault: KeyVault,
     azurite: Azurite,
     /// The managed identity with which an owner's commands sign in.
-    identity: signer_mocks::Server,
+    identity: Server,
     ca_file: String,
 }
 
@@ -49,7 +46,7 @@ impl Tenant {
             entra: Entra::start(&tls, &fs::read_to_string(service.node.service_certificate())?),
             vault: KeyVault::start(&tls),
             azurite,
-            identity: signer_mocks::entra::start_app_service(TENANT, PLATFORM_SECRET),
+            identity: start_app_service(TENANT, PLATFORM_SECRET),
             ca_file,
         })
     }

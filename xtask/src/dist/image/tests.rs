@@ -1,7 +1,3 @@
-#[expect(unreachable_pub, reason = "the suites export this function")]
-#[path = "../../../../tests/suites/src/ports.rs"]
-mod ports;
-
 use std::{
     fs,
     os::unix::fs::chown,
@@ -311,7 +307,7 @@ fn unpacked_image_runs_node_on_read_only_root() {
         .unwrap_err()
         .to_string();
     assert!(refused.contains("Read-only file system"), "{refused}");
-    let port = ports::reserve_port().unwrap();
+    let port = test_support::ports::reserve_port().unwrap();
     let address = format!("127.0.0.1:{port}");
     let url = format!("https://127.0.0.1:{port}");
     run(&["node", "init", ".", "--founder", "ada", "--address", &address]).unwrap();

@@ -15,8 +15,6 @@
 pub mod clean_room;
 mod guest;
 pub mod http;
-#[path = "../../../../../tests/suites/src/ports.rs"]
-mod ports;
 pub mod recorder;
 pub mod shell;
 
@@ -243,7 +241,7 @@ async fn open(service: &Service) -> client::Result<()> {
 
 /// Returns a port that no other test can take.
 pub fn free_port() -> u16 {
-    ports::reserve_port().unwrap()
+    test_support::ports::reserve_port().unwrap()
 }
 
 /// A node with its own subdirectory in a scratch directory. The process is killed on drop.

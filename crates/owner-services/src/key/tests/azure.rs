@@ -3,17 +3,19 @@ use std::sync::LazyLock;
 use base64::prelude::*;
 use crypto::{RsaKey, rsa_numbers};
 use serde_json::{Value, json};
-
-use super::{
-    mocks::{
-        Tls,
-        entra::{CLIENT, Entra, PRINCIPAL, TENANT},
+use test_support::{
+    azure::{
+        entra::now,
+        federation::{CLIENT, Entra, PRINCIPAL, TENANT},
         key_vault::KeyVault,
         skr::{ATTESTATION_URL, Skr},
+        vault::error,
     },
-    signer_mocks::{Server, entra::now, vault::error},
-    *,
+    http::Server,
+    tls::Tls,
 };
+
+use super::*;
 use crate::{Endpoint, EntraApplication, Grant};
 
 const SUBJECT: &str = "urn:cgs:owner:ada:trial";

@@ -1,11 +1,11 @@
 use base64::prelude::*;
 use serde_json::json;
-
-use super::{
-    mocks::Tls,
-    signer_mocks::{Reply, Request, Server},
-    *,
+use test_support::{
+    http::{Reply, Request, Server},
+    tls::Tls,
 };
+
+use super::*;
 use crate::{Endpoint, key::vault::token_from};
 
 const ID_TOKEN: &str = "short.id.token";

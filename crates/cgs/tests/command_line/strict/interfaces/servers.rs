@@ -1,9 +1,5 @@
 //! Runs a member's web UI, team portal and agent, and sends requests to them.
 
-#[path = "../../../../../../apps/web-desk/src/tests/company.rs"]
-#[expect(dead_code, reason = "the unit tests of the desk use all of it")]
-mod company;
-
 use std::{
     cell::RefCell,
     collections::BTreeMap,
@@ -13,8 +9,8 @@ use std::{
     time::{Duration, Instant},
 };
 
-use company::{CLIENT_ID, MockProvider};
 use serde_json::json;
+use test_support::oidc::{CLIENT_ID, MockProvider};
 use tokio::runtime::Runtime;
 
 use crate::support::{

@@ -13,10 +13,10 @@ use std::{
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use serde_json::{Value, json};
 
-use super::{Reply, Request, Server};
+use crate::http::{Reply, Request, Server};
 
 /// Client ID of the only application whose federated assertions the mock accepts.
-pub(crate) const CLIENT: &str = "11111111-aaaa";
+pub const CLIENT: &str = "11111111-aaaa";
 
 /// Required parameters of a token request with a federated credential (see "client credentials", third case).
 const REQUIRED: [&str; 5] = [
@@ -28,7 +28,7 @@ const REQUIRED: [&str; 5] = [
 ];
 
 /// Creates a mock access token for `audience` that expires after `seconds`.
-pub(crate) fn access_token(tenant: &str, audience: &str, seconds: i64) -> String {
+pub fn access_token(tenant: &str, audience: &str, seconds: i64) -> String {
     access_token_of(CLIENT, tenant, audience, seconds)
 }
 
@@ -48,18 +48,18 @@ fn access_token_of(client: &str, tenant: &str, audience: &str, seconds: i64) -> 
 }
 
 /// Returns the claims of an access token.
-pub(crate) fn claims(token: &str) -> Option<Value> {
+pub fn claims(token: &str) -> Option<Value> {
     let payload = URL_SAFE_NO_PAD.decode(token.split('.').nth(1)?).ok()?;
     serde_json::from_slice(&payload).ok()
 }
 
-pub(crate) fn now() -> i64 {
+pub fn now() -> i64 {
     let elapsed = SystemTime::now().duration_since(UNIX_EPOCH).unwrap();
     i64::try_from(elapsed.as_secs()).unwrap()
 }
 
 /// Starts a mock Microsoft Entra token endpoint.
-pub(crate) fn start() -> Server {
+pub fn start() -> Server {
     Server::start(|request| {
         exchange(request, |_, client, _| {
             // Entra also returns this error for a few minutes after an issuer is registered
@@ -72,7 +72,7 @@ pub(crate) fn start() -> Server {
 
 /// Responds to a token request. `refusal` receives the tenant, the client ID and the assertion, and returns the error
 /// response if the assertion is not accepted.
-pub(crate) fn exchange(request: &Request, refusal: impl Fn(&str, &str, &str) -> Option<Reply>) -> Reply {
+pub fn exchange(request: &Request, refusal: impl Fn(&str, &str, &str) -> Option<Reply>) -> Reply {
     let path = request.line.strip_prefix("POST /");
     let Some(tenant) = path.and_then(|path| path.strip_suffix("/oauth2/v2.0/token")) else {
         return (404, json!({})).into();
@@ -110,7 +110,7 @@ pub(crate) fn exchange(request: &Request, refusal: impl Fn(&str, &str, &str) -> 
 }
 
 /// Builds an Entra error response with a multi-line description (see "client credentials", error response).
-pub(crate) fn error_response(status: u16, error: &str, code: u32, message: &str) -> Reply {
+pub fn error_response(status: u16, error: &str, code: u32, message: &str) -> Reply {
     let description = format!("AADSTS{code}: {message}\r\nTrace ID: 255d1aef\r\nTimestamp: 2026-01-09 02:02:12Z");
     let answer = json!({ "error": error, "error_description": description, "error_codes": [code] });
     (status, answer).into()
@@ -119,7 +119,7 @@ pub(crate) fn error_response(status: u16, error: &str, code: u32, message: &str)
 /// Starts a mock of the token endpoint that App Service provides to a process in `tenant`. It accepts only requests
 /// with the secret header and all required parameters, and reports the token's expiry as a string (see "App Service",
 /// REST endpoint reference).
-pub(crate) fn start_app_service(tenant: &'static str, secret: &'static str) -> Server {
+pub fn start_app_service(tenant: &'static str, secret: &'static str) -> Server {
     Server::start(move |request| {
         let (_, query) = request.line.split_once('?').unwrap_or_default();
         let query = parameters(query);

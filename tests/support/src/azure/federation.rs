@@ -17,23 +17,24 @@ use rustls::{
 };
 use serde_json::Value;
 
-use super::{
-    Reply, Server, Tls,
-    base::entra::{claims, error_response, exchange, now},
+use super::entra::{claims, error_response, exchange, now};
+use crate::{
+    http::{Reply, Server},
+    tls::Tls,
 };
 
-pub(crate) const TENANT: &str = "11111111-1111-1111-1111-111111111111";
-pub(crate) const CLIENT: &str = "22222222-2222-2222-2222-222222222222";
+pub const TENANT: &str = "11111111-1111-1111-1111-111111111111";
+pub const CLIENT: &str = "22222222-2222-2222-2222-222222222222";
 
 /// The object ID of the service principal of [`CLIENT`].
-pub(crate) const PRINCIPAL: &str = "33333333-3333-3333-3333-333333333333";
+pub const PRINCIPAL: &str = "33333333-3333-3333-3333-333333333333";
 
 /// The audience of the mock's federated credentials, which is Microsoft's recommended value (considerations).
 const AUDIENCE: &str = "api://AzureADTokenExchange";
 
 /// The tenant [`TENANT`], which has the single application [`CLIENT`].
-pub(crate) struct Entra {
-    pub(crate) server: Server,
+pub struct Entra {
+    pub server: Server,
     is_lagging: Arc<AtomicBool>,
     credentials: Arc<Mutex<Vec<FederatedCredential>>>,
 }
@@ -45,7 +46,7 @@ struct FederatedCredential {
 
 impl Entra {
     /// Starts the token endpoint. `issuer_ca` takes the place of the public roots when it fetches an issuer's keys.
-    pub(crate) fn start(tls: &Tls, issuer_ca: &str) -> Self {
+    pub fn start(tls: &Tls, issuer_ca: &str) -> Self {
         let credentials: Arc<Mutex<Vec<FederatedCredential>>> = Arc::default();
         let (trusted, issuer_ca) = (credentials.clone(), issuer_ca.to_owned());
         let is_lagging = Arc::<AtomicBool>::default();
@@ -67,12 +68,12 @@ impl Entra {
     }
 
     /// Sends the next request to a replica that does not have the credentials yet (considerations).
-    pub(crate) fn lag_once(&self) {
+    pub fn lag_once(&self) {
         self.is_lagging.store(true, Ordering::Relaxed);
     }
 
     /// Adds a federated credential to the application.
-    pub(crate) fn trust(&self, issuer: &str, subject: &str) {
+    pub fn trust(&self, issuer: &str, subject: &str) {
         self.credentials.lock().unwrap().push(FederatedCredential {
             issuer: issuer.to_owned(),
             subject: subject.to_owned(),
@@ -137,7 +138,7 @@ fn fetch_keys(issuer: &str, ca: &str) -> Option<Value> {
         .with_no_client_auth();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     runtime.unwrap().block_on(async {
-        let client = super::http_client().tls_backend_preconfigured(tls).no_proxy();
+        let client = reqwest::Client::builder().tls_backend_preconfigured(tls).no_proxy();
         let client = client.https_only(true).build().unwrap();
         let get = async |url: &str| client.get(url).send().await.ok()?.json::<Value>().await.ok();
         let discovery = get(&format!("{issuer}/.well-known/openid-configuration")).await?;

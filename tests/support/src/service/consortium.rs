@@ -14,20 +14,20 @@ use super::{CannedResponses, Keys, json, receipt_path, validity};
 
 const API: &str = "api-version=2024-07-01";
 
-pub(crate) fn member(name: &str) -> Identity {
+pub fn member(name: &str) -> Identity {
     let key = SigningKey::generate(Curve::P384).unwrap();
     Identity::new(self_signed(&key, name, &[], validity()).unwrap(), key).unwrap()
 }
 
 /// A consortium with two members and an operator, and a recovery threshold of two.
-pub(crate) struct Consortium {
-    pub(crate) ada: Identity,
-    pub(crate) grace: Identity,
-    pub(crate) operator: Identity,
+pub struct Consortium {
+    pub ada: Identity,
+    pub grace: Identity,
+    pub operator: Identity,
 }
 
 impl Consortium {
-    pub(crate) fn new() -> Self {
+    pub fn new() -> Self {
         Self {
             ada: member("ada"),
             grace: member("grace"),
@@ -35,7 +35,7 @@ impl Consortium {
         }
     }
 
-    pub(crate) fn members(&self) -> Value {
+    pub fn members(&self) -> Value {
         let describe = |member: &Identity, data: Value| {
             json!({
                 "memberId": member.id(), "certificate": member.certificate().to_pem(), "memberData": data,
@@ -50,7 +50,7 @@ impl Consortium {
     }
 
     /// Returns the member list, signed by the node in `keys`.
-    pub(crate) fn signed_witnesses(&self, keys: &Keys) -> SignedWitnesses {
+    pub fn signed_witnesses(&self, keys: &Keys) -> SignedWitnesses {
         let describe = |member: &Identity, is_operator: bool| json!({ "id": member.id(), "certificate": member.certificate().to_pem(), "isOperator": is_operator });
         let members = [
             describe(&self.ada, false),
@@ -73,7 +73,7 @@ impl Consortium {
     }
 
     /// Returns canned responses for an open service that serves the given pinned receipt.
-    pub(crate) fn responses(&self, service: &Certificate, pinned: &Receipt) -> CannedResponses {
+    pub fn responses(&self, service: &Certificate, pinned: &Receipt) -> CannedResponses {
         let ok = |body: Value| ("200 OK", "", body.to_string());
         let network = json!({ "service_status": "Open", "service_certificate": service.to_pem() });
         let info = json!({ "certificate": "", "configuration": { "recoveryThreshold": 2 }, "status": "Open" });
@@ -91,13 +91,13 @@ impl Consortium {
     }
 }
 
-pub(crate) struct OpenServiceProposal {
-    pub(crate) id: String,
-    pub(crate) requests: Vec<Value>,
+pub struct OpenServiceProposal {
+    pub id: String,
+    pub requests: Vec<Value>,
 }
 
 impl OpenServiceProposal {
-    pub(crate) fn new(by: &Identity, previous: &Keys, next: &Keys) -> Self {
+    pub fn new(by: &Identity, previous: &Keys, next: &Keys) -> Self {
         let args = json!({
             "previous_service_identity": previous.service.to_pem(), "next_service_identity": next.service.to_pem(),
         });
@@ -116,12 +116,12 @@ impl OpenServiceProposal {
         }
     }
 
-    pub(crate) fn with_ballot(self, by: &Identity, ballot: &str) -> Self {
+    pub fn with_ballot(self, by: &Identity, ballot: &str) -> Self {
         let id = self.id.clone();
         self.with_ballot_on(&id, by, ballot)
     }
 
-    pub(crate) fn with_ballot_on(mut self, proposal: &str, by: &Identity, ballot: &str) -> Self {
+    pub fn with_ballot_on(mut self, proposal: &str, by: &Identity, ballot: &str) -> Self {
         let message = by
             .sign(
                 "ballot",
@@ -137,10 +137,10 @@ impl OpenServiceProposal {
     }
 }
 
-pub(crate) const YES: &str = "export function vote (proposal, proposerId) {\n  return true\n}";
-pub(crate) const NO: &str = "export function vote (proposal, proposerId) { return false }";
+pub const YES: &str = "export function vote (proposal, proposerId) {\n  return true\n}";
+pub const NO: &str = "export function vote (proposal, proposerId) { return false }";
 
-pub(crate) fn recovery(number: u64, previous: &Keys, next: &Keys, requests: &[Value]) -> Value {
+pub fn recovery(number: u64, previous: &Keys, next: &Keys, requests: &[Value]) -> Value {
     json!({
         "recovery": number, "previousServiceIdentity": previous.service.to_pem(),
         "serviceIdentity": next.service.to_pem(), "lastTransactionId": "2.8", "createTransactionId": "4.9",
@@ -148,7 +148,7 @@ pub(crate) fn recovery(number: u64, previous: &Keys, next: &Keys, requests: &[Va
     })
 }
 
-pub(crate) fn recoveries(all: &[Value]) -> (String, (&'static str, &'static str, String)) {
+pub fn recoveries(all: &[Value]) -> (String, (&'static str, &'static str, String)) {
     (
         "/node/service/recoveries".into(),
         ("200 OK", "", json!({ "recoveries": all }).to_string()),
@@ -156,7 +156,7 @@ pub(crate) fn recoveries(all: &[Value]) -> (String, (&'static str, &'static str,
 }
 
 /// Adds the endorsements that link the previous service identities to the current one.
-pub(crate) fn with_endorsements(receipt: &Receipt, earlier: &[&Keys], current: &Keys) -> Receipt {
+pub fn with_endorsements(receipt: &Receipt, earlier: &[&Keys], current: &Keys) -> Receipt {
     let mut receipt = receipt.clone();
     for (position, keys) in earlier.iter().enumerate() {
         let by = earlier.get(position + 1).copied().unwrap_or(current);

@@ -7,24 +7,22 @@ use std::sync::{Arc, Mutex};
 
 use serde_json::{Value, json};
 
-use super::{
-    Reply, Request, Server,
-    key_vault::{KeyVault, VaultState},
-};
+use super::key_vault::{KeyVault, VaultState};
+use crate::http::{Reply, Request, Server};
 
 /// The only attestation provider that the mock can reach. Nothing connects to this address.
-pub(crate) const ATTESTATION_URL: &str = "https://127.0.0.1:1";
+pub const ATTESTATION_URL: &str = "https://127.0.0.1:1";
 
 /// The end of the advice with which every failure starts (`ERROR_STRING` in `pkg/skr/skr.go`).
 const LINKS: &str = "ERROR: Please refer to the documentation.\nTroubleshooting: examples/skr/TROUBLESHOOTING.md";
 
-pub(crate) struct Skr {
-    pub(crate) server: Server,
+pub struct Skr {
+    pub server: Server,
 }
 
 impl Skr {
     /// Starts the container in a container group whose security policy has the digest `host_data`.
-    pub(crate) fn start(vault: &KeyVault, host_data: &str) -> Self {
+    pub fn start(vault: &KeyVault, host_data: &str) -> Self {
         // The claims of an attestation token for a confidential container group (`examples/skr/aci/README.md`).
         let attested = json!({
             "iss": ATTESTATION_URL, "x-ms-attestation-type": "sevsnpvm", "x-ms-sevsnpvm-hostdata": host_data,
@@ -35,7 +33,7 @@ impl Skr {
         Self { server }
     }
 
-    pub(crate) fn port(&self) -> u16 {
+    pub fn port(&self) -> u16 {
         self.server.url.rsplit(':').next().unwrap().parse().unwrap()
     }
 }

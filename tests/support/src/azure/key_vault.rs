@@ -13,12 +13,13 @@ use base64::prelude::*;
 use serde_json::{Value, json};
 
 use super::{
-    Reply, Request, Server, Tls,
-    base::{
-        entra::claims,
-        vault::{error, parse_line, reject_authorization, reject_request},
-    },
-    entra::{CLIENT, PRINCIPAL, TENANT},
+    entra::claims,
+    federation::{CLIENT, PRINCIPAL, TENANT},
+    vault::{error, parse_line, reject_authorization, reject_request},
+};
+use crate::{
+    http::{Reply, Request, Server},
+    tls::Tls,
 };
 
 /// The token that the owner's commands send to a vault on loopback. The mock lets it do anything.
@@ -30,43 +31,43 @@ const MAX_SECRET_BYTES: usize = 25 * 1024;
 static PRIVATE_KEYS: [LazyLock<Value>; 2] = [const { LazyLock::new(generate_jwk) }; 2];
 
 /// A vault in the tenant [`TENANT`].
-pub(crate) struct KeyVault {
-    pub(crate) server: Server,
+pub struct KeyVault {
+    pub server: Server,
     pub(super) state: Arc<Mutex<VaultState>>,
 }
 
 #[derive(Default)]
-pub(crate) struct VaultState {
+pub struct VaultState {
     /// The versions of each key, oldest first.
-    pub(crate) keys: BTreeMap<String, Vec<KeyVersion>>,
+    pub keys: BTreeMap<String, Vec<KeyVersion>>,
     /// The values of each secret's versions, oldest first.
-    pub(crate) secrets: BTreeMap<String, Vec<String>>,
+    pub secrets: BTreeMap<String, Vec<String>>,
     /// Each role assignment's principal, role and scope, such as `keys/kek`.
-    pub(crate) roles: BTreeSet<[String; 3]>,
+    pub roles: BTreeSet<[String; 3]>,
     /// Canned responses for the next requests, including those of `skr`.
-    pub(crate) refusals: VecDeque<Reply>,
+    pub refusals: VecDeque<Reply>,
 }
 
-pub(crate) struct KeyVersion {
-    pub(crate) is_enabled: bool,
+pub struct KeyVersion {
+    pub is_enabled: bool,
     /// The release policy. A key is exportable if and only if it has one (REST API, Create Key).
     policy: Option<Value>,
 }
 
 impl KeyVault {
-    pub(crate) fn start(tls: &Tls) -> Self {
+    pub fn start(tls: &Tls) -> Self {
         let state: Arc<Mutex<VaultState>> = Arc::default();
         let served = state.clone();
         let server = tls.serve(move |request| served.lock().unwrap().answer(request));
         Self { server, state }
     }
 
-    pub(crate) fn state(&self) -> MutexGuard<'_, VaultState> {
+    pub fn state(&self) -> MutexGuard<'_, VaultState> {
         self.state.lock().unwrap()
     }
 
     /// Creates a key, or rotates it once.
-    pub(crate) fn add_key(&self, name: &str, policy: Option<Value>) {
+    pub fn add_key(&self, name: &str, policy: Option<Value>) {
         let version = KeyVersion {
             is_enabled: true,
             policy,
@@ -74,7 +75,7 @@ impl KeyVault {
         self.state().keys.entry(name.to_owned()).or_default().push(version);
     }
 
-    pub(crate) fn assign_role(&self, principal: &str, role: &str, scope: &str) {
+    pub fn assign_role(&self, principal: &str, role: &str, scope: &str) {
         self.state().roles.insert([principal, role, scope].map(str::to_owned));
     }
 }

@@ -1,5 +1,4 @@
 //! Builds the records of a service's ML-DSA identity, as CCF 8.0 and later write them.
-#![allow(dead_code, unreachable_pub, reason = "only tests use it, each a part")]
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use coset::{CoseSign1Builder, Header, HeaderBuilder, TaggedCborSerializable, cbor::Value, iana};

@@ -1,12 +1,6 @@
 //! A mock TLS server with canned responses and self-generated certificates.
 
-#![allow(
-    clippy::unwrap_used,
-    dead_code,
-    reason = "a panic is the failure report of a test; not every test needs all"
-)]
-
-pub(crate) mod consortium;
+pub mod consortium;
 
 use std::{
     collections::HashMap,
@@ -33,22 +27,22 @@ use tokio::{
 use tokio_rustls::TlsAcceptor;
 
 /// The keys and certificates of a single-node service.
-pub(crate) struct Keys {
-    pub(crate) service: Certificate,
-    pub(crate) service_key: SigningKey,
-    pub(crate) node: Certificate,
-    pub(crate) node_key: SigningKey,
+pub struct Keys {
+    pub service: Certificate,
+    pub service_key: SigningKey,
+    pub node: Certificate,
+    pub node_key: SigningKey,
 }
 
 impl Keys {
-    pub(crate) fn generate() -> Self {
+    pub fn generate() -> Self {
         let service_key = SigningKey::generate(Curve::P384).unwrap();
         let service = service_certificate(&service_key, "CCF Service", validity()).unwrap();
         Self::new(service, service_key, SigningKey::generate(Curve::P384).unwrap())
     }
 
     /// Returns keys for the same service with a different node key.
-    pub(crate) fn with_node(&self, node_key: SigningKey) -> Self {
+    pub fn with_node(&self, node_key: SigningKey) -> Self {
         let service_key = SigningKey::from_pkcs8_der(&self.service_key.to_pkcs8_der().unwrap()).unwrap();
         Self::new(self.service.clone(), service_key, node_key)
     }
@@ -74,7 +68,7 @@ impl Keys {
 }
 
 /// Creates the receipt for a signature transaction whose root consists of the byte `root`, repeated.
-pub(crate) fn receipt(keys: &Keys, root: u8) -> Receipt {
+pub fn receipt(keys: &Keys, root: u8) -> Receipt {
     let root = [root; 32];
     Receipt {
         cert: keys.node.to_pem(),
@@ -87,15 +81,15 @@ pub(crate) fn receipt(keys: &Keys, root: u8) -> Receipt {
     }
 }
 
-pub(crate) fn receipt_path(tx_id: &str) -> String {
+pub fn receipt_path(tx_id: &str) -> String {
     format!("/node/receipt?transaction_id={tx_id}")
 }
 
-pub(crate) fn json(receipt: &Receipt) -> String {
+pub fn json(receipt: &Receipt) -> String {
     serde_json::json!(receipt).to_string()
 }
 
-pub(crate) fn profiles(directory: &Path, url: &str, service: &Certificate) -> Profiles {
+pub fn profiles(directory: &Path, url: &str, service: &Certificate) -> Profiles {
     let profiles = Profiles::in_directory(directory.to_path_buf());
     let profile = Profile {
         url: url.to_owned(),
@@ -110,26 +104,26 @@ pub(crate) fn profiles(directory: &Path, url: &str, service: &Certificate) -> Pr
 }
 
 /// Canned responses, mapping each path to a status line, headers and body.
-pub(crate) type CannedResponses = HashMap<String, (&'static str, &'static str, String)>;
+pub type CannedResponses = HashMap<String, (&'static str, &'static str, String)>;
 
 /// A sentinel status line that makes the server leave the request unanswered.
-pub(crate) const NO_RESPONSE: &str = "";
+pub const NO_RESPONSE: &str = "";
 
 /// A mock server that records the paths requested from it.
-pub(crate) struct MockServer {
-    pub(crate) url: String,
+pub struct MockServer {
+    pub url: String,
     asked: Arc<Mutex<Vec<String>>>,
     node: Arc<Mutex<(TlsAcceptor, CannedResponses)>>,
     listening: Option<AbortHandle>,
 }
 
 impl MockServer {
-    pub(crate) async fn start(keys: &Keys, answers: CannedResponses) -> Self {
+    pub async fn start(keys: &Keys, answers: CannedResponses) -> Self {
         Self::with_acceptor(acceptor(keys, None), answers).await
     }
 
     /// Starts a server that accepts only clients with the given member certificate.
-    pub(crate) async fn for_member(keys: &Keys, answers: CannedResponses, member: &Certificate) -> Self {
+    pub async fn for_member(keys: &Keys, answers: CannedResponses, member: &Certificate) -> Self {
         Self::with_acceptor(acceptor(keys, Some(member)), answers).await
     }
 
@@ -156,7 +150,7 @@ impl MockServer {
     }
 
     /// Stops listening, and waits until connections are refused.
-    pub(crate) async fn stop(&self) {
+    pub async fn stop(&self) {
         self.listening.as_ref().unwrap().abort();
         let address = self.url.trim_start_matches("https://");
         while TcpStream::connect(address).await.is_ok() {
@@ -165,17 +159,17 @@ impl MockServer {
     }
 
     /// Swaps the server's keys and responses, starting with the next connection.
-    pub(crate) fn replace_node(&self, keys: &Keys, answers: CannedResponses) {
+    pub fn replace_node(&self, keys: &Keys, answers: CannedResponses) {
         *self.node.lock().unwrap() = (acceptor(keys, None), answers);
     }
 
     /// Returns the paths that were requested since the last call.
-    pub(crate) fn take_requested_paths(&self) -> Vec<String> {
+    pub fn take_requested_paths(&self) -> Vec<String> {
         std::mem::take(&mut self.asked.lock().unwrap())
     }
 }
 
-pub(crate) fn validity() -> Validity {
+pub fn validity() -> Validity {
     Validity {
         from: client::now() - 60,
         days: 1,

@@ -1,4 +1,4 @@
-//! Ports for servers that a test starts as separate processes. Other test crates include this file by its path.
+//! Ports for servers that a test starts as separate processes.
 //!
 //! A port is unbound until its server starts, and again while the server restarts. Two rules keep it free meanwhile,
 //! and `tests/browser/ports.py` follows both:

@@ -21,55 +21,55 @@ use base64::{
 use crypto::{Curve, SigningKey, sha256};
 use serde_json::{Value, json};
 
-pub(crate) const CLIENT_ID: &str = "cgs-desk";
+pub const CLIENT_ID: &str = "cgs-desk";
 
 /// The mock identity provider. Clones share the same state.
 #[derive(Clone)]
-pub(crate) struct MockProvider {
-    pub(crate) issuer: String,
+pub struct MockProvider {
+    pub issuer: String,
     state: Arc<Mutex<Behaviour>>,
 }
 
 /// The mock provider's configurable behaviour and state.
-pub(crate) struct Behaviour {
+pub struct Behaviour {
     /// Each user's groups. A user without an entry does not belong to the organisation.
-    pub(crate) groups: BTreeMap<String, Vec<&'static str>>,
+    pub groups: BTreeMap<String, Vec<&'static str>>,
     /// Whether UserInfo responses include groups.
-    pub(crate) has_groups: bool,
+    pub has_groups: bool,
     /// Whether all requests fail.
-    pub(crate) is_down: bool,
+    pub is_down: bool,
     /// Claim overrides for subsequent ID tokens. A null value removes the claim.
-    pub(crate) lies: Value,
+    pub lies: Value,
     /// Header overrides for subsequent tokens.
-    pub(crate) header: Value,
+    pub header: Value,
     /// Whether ID tokens are signed with an unpublished key.
-    pub(crate) has_stolen_key: bool,
+    pub has_stolen_key: bool,
     /// The client secret that the provider requires.
-    pub(crate) secret: Option<&'static str>,
+    pub secret: Option<&'static str>,
     /// Whether the client is registered to send its secret in the form body, which the discovery document does not
     /// reveal (OpenID Connect Dynamic Client Registration 1.0, `token_endpoint_auth_method`).
-    pub(crate) has_secret_in_form: bool,
+    pub has_secret_in_form: bool,
     /// Number of token refreshes allowed before throttling, or `None` for no limit. Entra ID rejects the 15th identical
     /// request within five minutes (Microsoft identity platform, breaking changes, AADSTS50196).
-    pub(crate) renewals_left: Option<u32>,
+    pub renewals_left: Option<u32>,
     /// Whether the provider issues single-use refresh tokens.
-    pub(crate) has_refresh_tokens: bool,
+    pub has_refresh_tokens: bool,
     /// Tokens for which revocation was requested.
-    pub(crate) revoked: Vec<String>,
+    pub revoked: Vec<String>,
     /// Artificial delay when refreshing or revoking tokens.
-    pub(crate) delay: Duration,
+    pub delay: Duration,
     /// Whether a refresh that requests the `openid` scope returns an ID token. Entra ID returns none without that scope
     /// (Microsoft identity platform, authorization code flow, "Refresh the access token").
-    pub(crate) renews_id_tokens: bool,
+    pub renews_id_tokens: bool,
     /// Whether refresh requests that specify scopes are rejected. A server may decide that they exceed the granted
     /// scopes (RFC 6749, section 6).
-    pub(crate) refuses_scopes: bool,
+    pub refuses_scopes: bool,
     /// Whether the provider rotates the refresh token but its response is lost.
-    pub(crate) loses_answers: bool,
+    pub loses_answers: bool,
     /// The advertised lifetime of access tokens.
-    pub(crate) token_seconds: u64,
+    pub token_seconds: u64,
     /// Whether all access tokens are treated as expired.
-    pub(crate) has_ended_tokens: bool,
+    pub has_ended_tokens: bool,
     key: Arc<SigningKey>,
     kid: u32,
     /// Maps each authorisation code to its user, nonce and PKCE challenge.
@@ -88,7 +88,7 @@ fn now() -> u64 {
 
 impl MockProvider {
     /// Starts the provider with the given users and their groups.
-    pub(crate) async fn start(people: &[(&str, &[&'static str])]) -> Self {
+    pub async fn start(people: &[(&str, &[&'static str])]) -> Self {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let groups = people
             .iter()
@@ -131,24 +131,24 @@ impl MockProvider {
     }
 
     /// Locks the provider's behaviour so that a test can inspect or change it.
-    pub(crate) fn behaviour(&self) -> MutexGuard<'_, Behaviour> {
+    pub fn behaviour(&self) -> MutexGuard<'_, Behaviour> {
         self.state.lock().unwrap()
     }
 
     /// Rotates the signing key and publishes only the new key.
-    pub(crate) fn rotate(&self) {
+    pub fn rotate(&self) {
         let mut behaviour = self.behaviour();
         behaviour.key = Arc::new(SigningKey::generate(Curve::P256).unwrap());
         behaviour.kid += 1;
     }
 
     /// Invalidates all authorisation codes and refresh tokens issued so far.
-    pub(crate) fn invalidate_tokens(&self) {
+    pub fn invalidate_tokens(&self) {
         self.behaviour().codes.clear();
     }
 
     /// Signs a user in at the authorisation URL `address`. Returns the callback's query string.
-    pub(crate) fn sign_in(&self, address: &str, person: &str) -> String {
+    pub fn sign_in(&self, address: &str, person: &str) -> String {
         let query = address.split_once('?').unwrap().1;
         let field = |name: &str| {
             let value = query
@@ -169,7 +169,7 @@ impl MockProvider {
         format!("code={code}&state={}&iss={issuer}", field("state"))
     }
 
-    pub(crate) fn sign_token(&self, claims: &Value) -> String {
+    pub fn sign_token(&self, claims: &Value) -> String {
         let behaviour = self.behaviour();
         let mut header = json!({"alg": "ES256", "kid": behaviour.kid.to_string()});
         replace(&mut header, &behaviour.header);

@@ -24,7 +24,8 @@ use crypto::{
 };
 use serde_json::{Value, json};
 
-use super::{Reply, Request, Server, entra};
+use super::entra;
+use crate::http::{Reply, Request, Server};
 
 /// Base URL used in all key and certificate identifiers, regardless of where the mock listens.
 const HOST: &str = "https://ada.vault.azure.net";
@@ -37,7 +38,7 @@ const FIRST_VERSION_TIME: i64 = 1_700_000_000;
 /// Versions).
 const PAGE: usize = 25;
 
-pub(crate) struct Vault {
+pub struct Vault {
     server: Server,
     content: Arc<Mutex<VaultState>>,
 }
@@ -64,7 +65,7 @@ struct Version {
 }
 
 impl Vault {
-    pub(crate) fn start() -> Self {
+    pub fn start() -> Self {
         let content: Arc<Mutex<VaultState>> = Arc::default();
         let served = content.clone();
         Self {
@@ -73,12 +74,12 @@ impl Vault {
         }
     }
 
-    pub(crate) fn url(&self, path: &str) -> String {
+    pub fn url(&self, path: &str) -> String {
         format!("{}/{path}", self.server.url)
     }
 
     /// Returns and clears the requests received so far.
-    pub(crate) fn requests(&self) -> Vec<Request> {
+    pub fn requests(&self) -> Vec<Request> {
         self.server.requests()
     }
 
@@ -87,14 +88,14 @@ impl Vault {
     }
 
     /// Creates a key, or rotates it if it already exists. Returns the new version.
-    pub(crate) fn add_key(&self, name: &str, curve: Curve) -> String {
+    pub fn add_key(&self, name: &str, curve: Curve) -> String {
         self.content().add(name, SigningKey::generate(curve).unwrap(), None)
     }
 
     /// Creates a certificate, or renews it if it already exists, and returns the new version. "When a Key Vault
     /// certificate is created, an addressable key and secret are also created with the same name" (About certificates),
     /// and "each new version is a new certificate" (About renewal).
-    pub(crate) fn add_certificate(&self, name: &str) -> String {
+    pub fn add_certificate(&self, name: &str) -> String {
         let key = SigningKey::generate(Curve::P384).unwrap();
         let certificate = self_signed(
             &key,
@@ -109,23 +110,23 @@ impl Vault {
         self.content().add(name, key, Some(certificate))
     }
 
-    pub(crate) fn public_key(&self, name: &str) -> PublicKey {
+    pub fn public_key(&self, name: &str) -> PublicKey {
         self.content().keys[name].last().unwrap().key.public().clone()
     }
 
-    pub(crate) fn certificate(&self, name: &str) -> Certificate {
+    pub fn certificate(&self, name: &str) -> Certificate {
         self.content().keys[name].last().unwrap().certificate.clone().unwrap()
     }
 
     /// Disables a key. Key Vault forbids signing with a key that is disabled or outside its validity period (About
     /// keys, key attributes).
-    pub(crate) fn disable(&self, name: &str) {
+    pub fn disable(&self, name: &str) {
         self.restrict(name, "KeyDisabled", "Operation sign is not allowed on a disabled key.");
     }
 
     /// Removes `sign` from a key's permitted operations (About keys, key operations). The resulting error is taken from
     /// `sdk/security/keyvault/TROUBLESHOOTING.md` in Azure/azure-sdk-for-go.
-    pub(crate) fn forbid_signing(&self, name: &str) {
+    pub fn forbid_signing(&self, name: &str) {
         self.restrict(
             name,
             "KeyOperationForbidden",
@@ -140,25 +141,25 @@ impl Vault {
     }
 
     /// Soft-deletes a key. Its name cannot be reused while the key is still recoverable (`soft-delete-overview.md`).
-    pub(crate) fn delete(&self, name: &str) {
+    pub fn delete(&self, name: &str) {
         let mut content = self.content();
         content.keys.remove(name).unwrap();
         content.deleted.insert(name.to_owned());
     }
 
     /// Queues canned responses for the next requests.
-    pub(crate) fn refuse_next(&self, replies: impl IntoIterator<Item = Reply>) {
+    pub fn refuse_next(&self, replies: impl IntoIterator<Item = Reply>) {
         self.content().refusals.extend(replies);
     }
 
     /// Makes the mock accept only vault access tokens issued by `tenant`.
-    pub(crate) fn require_sign_in(&self, tenant: &str) {
+    pub fn require_sign_in(&self, tenant: &str) {
         self.content().tenant = Some(tenant.to_owned());
     }
 }
 
 /// Builds an error response in Key Vault's format (see "Requests").
-pub(crate) fn error(status: u16, code: &str, message: &str, inner: Option<&str>) -> Reply {
+pub fn error(status: u16, code: &str, message: &str, inner: Option<&str>) -> Reply {
     let mut error = json!({ "code": code, "message": message });
     if let Some(inner) = inner {
         error["innererror"] = json!({ "code": inner });
@@ -167,7 +168,7 @@ pub(crate) fn error(status: u16, code: &str, message: &str, inner: Option<&str>)
 }
 
 /// Builds the response for a throttled request (see "error codes", HTTP 429).
-pub(crate) fn throttled() -> Reply {
+pub fn throttled() -> Reply {
     error(
         429,
         "Throttled",
@@ -267,7 +268,7 @@ impl VaultState {
 }
 
 /// Splits a request line into its method, path and query parameters.
-pub(crate) fn parse_line(request: &Request) -> (&str, &str, BTreeMap<&str, &str>) {
+pub fn parse_line(request: &Request) -> (&str, &str, BTreeMap<&str, &str>) {
     let (line, query) = request.line.split_once('?').unwrap_or((&request.line, ""));
     let (method, path) = line.split_once(' ').unwrap();
     let parameters = query.split('&').filter_map(|pair| pair.split_once('='));
@@ -275,7 +276,7 @@ pub(crate) fn parse_line(request: &Request) -> (&str, &str, BTreeMap<&str, &str>
 }
 
 /// Applies the checks that precede every operation. If `tenant` is `None`, any bearer token is accepted.
-pub(crate) fn reject_request(tenant: Option<&str>, request: &Request) -> Option<Reply> {
+pub fn reject_request(tenant: Option<&str>, request: &Request) -> Option<Reply> {
     if let Some(refusal) = reject_authorization(tenant, request.header("authorization")) {
         return Some(refusal);
     }
@@ -293,7 +294,7 @@ pub(crate) fn reject_request(tenant: Option<&str>, request: &Request) -> Option<
 
 /// "When an access token is not supplied, or when the service does not accept a token, an HTTP 401 error is returned to
 /// the client and includes the WWW-Authenticate header" (requests).
-pub(crate) fn reject_authorization(tenant: Option<&str>, authorization: &str) -> Option<Reply> {
+pub fn reject_authorization(tenant: Option<&str>, authorization: &str) -> Option<Reply> {
     let why = reject_token(tenant, authorization)?;
     let authority = format!("https://login.microsoftonline.com/{}", tenant.unwrap_or("common"));
     let challenge = format!("Bearer authorization=\"{authority}\", resource=\"{RESOURCE}\"");

@@ -1,6 +1,5 @@
 //! Builds ledgers in the format of each CCF version, using test keys. The formats follow CCF's source code, and the
 //! Merkle tree is the only code shared with the verifier.
-#![allow(dead_code, unreachable_pub, reason = "only tests use it, each a part")]
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use crypto::{
@@ -18,7 +17,6 @@ use ledger::{
 };
 use serde_json::json;
 
-#[path = "second.rs"]
 mod second;
 
 use second::Epoch;

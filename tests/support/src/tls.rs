@@ -1,13 +1,4 @@
-//! Mocks of the Azure services that a clean room uses to unwrap a data key.
-//!
-//! They extend the mocks in `crates/signer/tests/common`, which the including module must provide as `signer_mocks`,
-//! together with a function `http_client` that returns a client builder.
-
-#![allow(dead_code, reason = "each of several test programs uses a part")]
-
-pub(crate) mod entra;
-pub(crate) mod key_vault;
-pub(crate) mod skr;
+//! HTTPS for the [local HTTP server](crate::http).
 
 use std::sync::Arc;
 
@@ -17,23 +8,23 @@ use crypto::{
 };
 use rustls::{ServerConfig, ServerConnection, StreamOwned, pki_types::PrivateKeyDer};
 
-use super::{
-    http_client,
-    signer_mocks::{self as base, Reply, Request, Server},
+use crate::{
+    azure::entra::now,
+    http::{Reply, Request, Server},
 };
 
 /// A new CA, and a certificate that it issued for 127.0.0.1.
-pub(crate) struct Tls {
+pub struct Tls {
     /// The CA's certificate in PEM.
-    pub(crate) ca: String,
+    pub ca: String,
     config: Arc<ServerConfig>,
 }
 
 impl Tls {
-    pub(crate) fn generate() -> Self {
+    pub fn generate() -> Self {
         let [authority, key] = [(); 2].map(|()| SigningKey::generate(Curve::P256).unwrap());
         let validity = Validity {
-            from: base::entra::now() - 60,
+            from: now() - 60,
             days: 1,
         };
         let root = service_certificate(&authority, "CN=Mock CA", validity).unwrap();
@@ -53,7 +44,7 @@ impl Tls {
     }
 
     /// Starts an HTTPS server with this certificate.
-    pub(crate) fn serve<R: Into<Reply>>(&self, answer: impl Fn(&Request) -> R + Send + 'static) -> Server {
+    pub fn serve<R: Into<Reply>>(&self, answer: impl Fn(&Request) -> R + Send + 'static) -> Server {
         let config = self.config.clone();
         let transport = move |stream| StreamOwned::new(ServerConnection::new(config.clone()).unwrap(), stream);
         Server::start_over("https", transport, answer)

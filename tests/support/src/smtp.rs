@@ -23,38 +23,38 @@ const MAX_TEXT_LINE_BYTES: usize = 1000;
 const NO_PASSWORDS: &str = "550 5.7.30 Basic authentication is not supported for Client Submission.";
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Mail {
+pub struct Mail {
     /// The envelope recipient.
-    pub(crate) to: String,
+    pub to: String,
     /// The raw message, including headers.
-    pub(crate) text: String,
+    pub text: String,
 }
 
 /// Handle to a mock SMTP server. Clones share the same state.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct MailServer(Arc<Mutex<MailServerState>>);
+pub struct MailServer(Arc<Mutex<MailServerState>>);
 
 /// The configuration of a [`MailServer`], and the mail that it has received.
 #[derive(Debug, Default)]
-pub(crate) struct MailServerState {
-    pub(crate) mails: Vec<Mail>,
+pub struct MailServerState {
+    pub mails: Vec<Mail>,
     /// Recipient addresses that the server rejects as unknown.
-    pub(crate) gone: BTreeSet<String>,
+    pub gone: BTreeSet<String>,
     /// The accepted user and password, in `AUTH PLAIN` encoding (RFC 4616). If neither this nor `token` is set, no
     /// authentication is required.
-    pub(crate) login: Option<String>,
+    pub login: Option<String>,
     /// The accepted user and access token, in `AUTH XOAUTH2` encoding. If set, passwords are rejected.
-    pub(crate) token: Option<String>,
+    pub token: Option<String>,
 }
 
 impl MailServer {
-    pub(crate) fn state(&self) -> MutexGuard<'_, MailServerState> {
+    pub fn state(&self) -> MutexGuard<'_, MailServerState> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Runs an SMTP session until the client disconnects. If `has_tls` is set, STARTTLS is offered, and the stream is
     /// returned when the client requests it.
-    pub(crate) async fn run_session<S: AsyncRead + AsyncWrite + Unpin>(
+    pub async fn run_session<S: AsyncRead + AsyncWrite + Unpin>(
         &self,
         stream: S,
         has_tls: bool,

@@ -1,9 +1,4 @@
-//! A local mock HTTP server, and the mock Azure services built on it.
-
-#![allow(dead_code, reason = "each of several test programs uses a part")]
-
-pub(crate) mod entra;
-pub(crate) mod vault;
+//! A local HTTP server that answers with a closure, and records the requests.
 
 use std::{
     collections::BTreeMap,
@@ -18,28 +13,28 @@ use serde_json::Value;
 
 /// An HTTP request received by the mock server.
 #[derive(Debug, Clone)]
-pub(crate) struct Request {
+pub struct Request {
     /// Method and target, such as `GET /keys/ada?api-version=7.4`.
-    pub(crate) line: String,
+    pub line: String,
     /// Header values, keyed by lower-case name.
     headers: BTreeMap<String, String>,
-    pub(crate) body: String,
-    pub(crate) time: Instant,
+    pub body: String,
+    pub time: Instant,
 }
 
 impl Request {
     /// Returns a header's value, or an empty string if it is absent. `name` must be lower case.
-    pub(crate) fn header(&self, name: &str) -> &str {
+    pub fn header(&self, name: &str) -> &str {
         self.headers.get(name).map_or("", String::as_str)
     }
 }
 
 #[derive(Debug, Clone)]
-pub(crate) struct Reply {
-    pub(crate) status: u16,
+pub struct Reply {
+    pub status: u16,
     /// Extra header lines, each terminated by CRLF.
-    pub(crate) headers: String,
-    pub(crate) body: Value,
+    pub headers: String,
+    pub body: Value,
 }
 
 impl From<(u16, Value)> for Reply {
@@ -53,7 +48,7 @@ impl From<(u16, Value)> for Reply {
 }
 
 impl Reply {
-    pub(crate) fn with_header(self, name: &str, value: &str) -> Self {
+    pub fn with_header(self, name: &str, value: &str) -> Self {
         Self {
             headers: format!("{}{name}: {value}\r\n", self.headers),
             ..self
@@ -62,20 +57,20 @@ impl Reply {
 }
 
 /// A mock HTTP server that handles one request at a time and records each request.
-pub(crate) struct Server {
+pub struct Server {
     /// Base URL, in the form `SCHEME://127.0.0.1:PORT`.
-    pub(crate) url: String,
+    pub url: String,
     requests: Arc<Mutex<Vec<Request>>>,
 }
 
 impl Server {
     /// Starts a server that calls `answer` to produce each response.
-    pub(crate) fn start<R: Into<Reply>>(answer: impl Fn(&Request) -> R + Send + 'static) -> Self {
+    pub fn start<R: Into<Reply>>(answer: impl Fn(&Request) -> R + Send + 'static) -> Self {
         Self::start_over("http", |stream| stream, answer)
     }
 
     /// Like [`Self::start`], but passes each connection through `transport`, which can add TLS.
-    pub(crate) fn start_over<S: Read + Write, R: Into<Reply>>(
+    pub fn start_over<S: Read + Write, R: Into<Reply>>(
         scheme: &str,
         transport: impl Fn(TcpStream) -> S + Send + 'static,
         answer: impl Fn(&Request) -> R + Send + 'static,
@@ -102,7 +97,7 @@ impl Server {
     }
 
     /// Returns and clears the requests received so far.
-    pub(crate) fn requests(&self) -> Vec<Request> {
+    pub fn requests(&self) -> Vec<Request> {
         std::mem::take(&mut self.requests.lock().unwrap())
     }
 }
