@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use crate::places::{cargo, command_output, repository};
-use crate::{Result, counts};
+use crate::{Result, line_count};
 
 /// The feature that selects the allocator of the release builds.
 pub(crate) const RELEASE_FEATURE: &str = "jemalloc";
@@ -163,7 +163,7 @@ pub(crate) fn run() -> Result<bool> {
             .collect();
         let lines = own
             .iter()
-            .map(|(directory, features)| counts::lines_with_comments(&repository().join(directory), features));
+            .map(|(directory, features)| line_count::lines_with_comments(&repository().join(directory), features));
         let lines = lines.sum::<Result<usize>>()?;
         let third_party = dependencies.len() - own.len();
         println!("{:<14}{:>12}{lines:>12}{third_party:>20}", binary.name(), own.len());
@@ -365,7 +365,8 @@ mod tests {
                 "cgs-sidecar",
                 "fuzz",
                 "outside-samples",
-                "suites"
+                "suites",
+                "test-support"
             ]
         );
     }

@@ -9,13 +9,13 @@ mod check;
 mod chromium;
 mod cluster;
 mod compiler;
-mod counts;
 mod cpu_time;
 mod debian;
 mod dist;
 mod docs;
 mod gate;
 mod install_test;
+mod line_count;
 mod lint;
 mod outcome;
 mod packages;
@@ -48,7 +48,6 @@ const USAGE: &str = "usage: cargo xtask check [PACKAGE|PATH]...
        cargo xtask seeds [--count N] [--from SEED] [--only TEST]
        cargo xtask cluster [--for TIME] [--seed SEED] [--nodes N] [--each TIME] [--once FAULTS]
        cargo xtask lint [--no-build]
-       cargo xtask counts [CHECKOUT]
        cargo xtask binaries
        cargo xtask docs
        cargo xtask book
@@ -74,8 +73,6 @@ cluster       Inject machine and network faults into a cluster under load. --for
               --seed repeats one
 lint          Run rustfmt, clippy, rustdoc, the project's rules and the book's link check. Warnings are errors.
               --no-build leaves out clippy and rustdoc
-counts        Report each crate's files, lines of code, tokens per line and import cycles, here or in another checkout.
-              Tests and a module's use of its own children are ignored
 binaries      Regenerate the dependency lists of the attested binaries, and report each binary's lines and crates
 docs          Regenerate the reference pages, the sample audit checklist and the screenshots
 book          Build the manual with mdBook in target/book, and check its links
@@ -109,7 +106,6 @@ fn main() -> ExitCode {
         ["cluster", options @ ..] => cluster::run(options),
         ["lint"] => lint::run(true),
         ["lint", "--no-build"] => lint::run(false),
-        ["counts", checkout @ ..] => counts::run(checkout),
         ["binaries"] => binaries::run(),
         ["book"] => book::run(),
         ["docs"] => docs::run(),

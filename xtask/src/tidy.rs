@@ -1,5 +1,6 @@
 //! Enforces the project's own rules, which no other tool checks.
 
+mod circles;
 mod cycles;
 mod sentences;
 mod skips;

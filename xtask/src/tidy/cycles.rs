@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use crate::counts::{circles, is_test_code};
+use super::circles;
+use crate::line_count::is_test_code;
 use crate::places::LAYERS;
 
 /// A cycle that has not been broken yet: its crate's directory, and the modules that it is confined to.

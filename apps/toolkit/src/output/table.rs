@@ -22,14 +22,6 @@ impl Table {
         }
     }
 
-    /// Creates a table whose columns are known only at run time. Add rows with [`Self::cells`]. Its lines are never
-    /// truncated, because any of the columns can matter.
-    pub fn with_head(head: Vec<String>) -> Self {
-        let mut table = Self::pairs();
-        table.cells(head);
-        table
-    }
-
     /// Renders `rows` as a table, or returns the message `none` if there are no rows.
     pub fn list<const N: usize>(head: [&str; N], rows: impl Iterator<Item = [String; N]>, none: &str) -> String {
         let mut table = Self::new(head);
