@@ -2,6 +2,7 @@
 
 use attestation::{
     EvidenceKind, Platform, TrustedOperator,
+    claims::{LAUNCH_MEASUREMENT, UVM_FEED, UVM_ISSUER},
     policy::Kind,
     statement::Statement,
     uvm::{AZURE_FEED, AZURE_ISSUER},
@@ -12,11 +13,8 @@ use serde_json::{Map, Value, json};
 
 use crate::policy_lint::{HOST_DATA, NO_HOST_DATA};
 
-pub const LAUNCH_MEASUREMENT: &str = "x-ms-sevsnpvm-launchmeasurement";
 /// The claim that identifies the publisher whose signed software versions a container policy admits.
 pub const SOFTWARE_PUBLISHER: &str = "container-software-issuer";
-const ENDORSER: &str = "uvm_endorsements-did";
-const FEED: &str = "uvm_endorsements-feed";
 const IS_DEBUGGABLE: &str = "x-ms-sevsnpvm-is-debuggable";
 
 /// How a change affects a policy's claims.
@@ -244,8 +242,8 @@ impl PolicyChange {
     pub fn with_default_claims(self) -> Self {
         let mut claims = Map::new();
         if !self.claims.contains_key(LAUNCH_MEASUREMENT) {
-            claims.insert(ENDORSER.to_owned(), json!([AZURE_ISSUER]));
-            claims.insert(FEED.to_owned(), json!([AZURE_FEED]));
+            claims.insert(UVM_ISSUER.to_owned(), json!([AZURE_ISSUER]));
+            claims.insert(UVM_FEED.to_owned(), json!([AZURE_FEED]));
         }
         claims.extend(self.claims);
         claims.entry(IS_DEBUGGABLE).or_insert_with(|| json!([false]));
@@ -360,7 +358,7 @@ pub fn container_policy_warning(policy: &Map<String, Value>) -> Option<&'static 
             "the policy would not require host data, so containers running any other workload would also satisfy it",
         );
     }
-    if claims.contains_key(ENDORSER) || claims.contains_key(LAUNCH_MEASUREMENT) {
+    if claims.contains_key(UVM_ISSUER) || claims.contains_key(LAUNCH_MEASUREMENT) {
         return None;
     }
     Some(

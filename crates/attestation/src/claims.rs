@@ -5,7 +5,10 @@ use std::collections::BTreeMap;
 use serde_json::Value;
 
 pub use crate::kinds::{
-    container::{CONTAINER_REPORT_KNOWN, add_endorsement_ledgers, endorsement_in, of_snp},
+    container::{
+        CONTAINER_REPORT_KNOWN, LAUNCH_MEASUREMENT, UVM_FEED, UVM_ISSUER, add_endorsement_ledgers, endorsement_in,
+        of_snp,
+    },
     machine::{MACHINE_REPORT_KNOWN, PARAVISOR, PROCESSOR, of_cvm},
     process::of_virtual,
 };

@@ -10,24 +10,20 @@ use std::{
 
 use attestation::{
     Caci, Document, Proven, Trail, Verifier,
+    claims::{LAUNCH_MEASUREMENT, UVM_FEED, UVM_ISSUER},
     policy::{Explanation, Policy, explain},
-    snp::{Family, Tcb},
+    snp::Tcb,
     uvm,
 };
 use base64::prelude::*;
 use crypto::{Certificate, PublicKey};
+use key_origin::baseline::is_milan;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use crate::{ClientError, Quote, Result};
 
 const HOST_DATA: &str = "x-ms-sevsnpvm-hostdata";
-
-const MEASUREMENT: &str = "x-ms-sevsnpvm-launchmeasurement";
-
-const UVM_ISSUER: &str = "uvm_endorsements-did";
-
-const UVM_FEED: &str = "uvm_endorsements-feed";
 
 /// IDs of the node keys that verified attestation evidence has bound.
 #[derive(Debug, Default)]
@@ -185,7 +181,7 @@ impl NodePolicy {
         let measurements: Vec<String> = measurements.into_iter().map(str::to_ascii_lowercase).collect();
         let host_data: Vec<String> = host_data.into_iter().map(str::to_ascii_lowercase).collect();
         let mut claims = Map::new();
-        for (claim, values) in [(MEASUREMENT, &measurements), (HOST_DATA, &host_data)] {
+        for (claim, values) in [(LAUNCH_MEASUREMENT, &measurements), (HOST_DATA, &host_data)] {
             if !values.is_empty() {
                 claims.insert(claim.to_owned(), json!(values));
             }
@@ -209,7 +205,6 @@ impl NodePolicy {
     /// `earlier` lists a Milan model.
     #[must_use]
     pub fn with_firmware_of(self, earlier: &Self) -> Self {
-        let is_milan = |cpuid: &str| key_origin::baseline::family_of(cpuid) == Some(Family::Milan);
         let had_milan = earlier.minimum_tcb.keys().any(|cpuid| is_milan(cpuid));
         let mut minimum_tcb = key_origin::BASELINE.minimums(|model| had_milan || !is_milan(&model.cpuid));
         minimum_tcb.extend(earlier.minimum_tcb.clone());
@@ -226,7 +221,7 @@ impl NodePolicy {
             claims
         };
         let measured =
-            (!policy.measurements.is_empty()).then(|| alternative(json!({ MEASUREMENT: policy.measurements })));
+            (!policy.measurements.is_empty()).then(|| alternative(json!({ LAUNCH_MEASUREMENT: policy.measurements })));
         let feeds = policy
             .uvm_endorsements
             .iter()

@@ -1,13 +1,10 @@
 //! The machines that a bound key admits as nodes, as clean rooms and as holders of the next key (D156).
 
-use attestation::{
-    Proven,
-    snp::{Family, Tcb},
-};
+use attestation::{Proven, snp::Tcb};
 use protocol::custody::{AttestedBaseline, AttestedOrigin, Binding, Program, Risk, SnpEvidence};
 
 use crate::{
-    baseline::{BASELINE, Flaw, family_of},
+    baseline::{BASELINE, Flaw, is_milan},
     evidence::{admits, oldest_tcb, verify, verify_evidence},
     shortfall::{Shortfall, Shortfalls, utility_vm},
 };
@@ -101,8 +98,7 @@ impl Admission {
     /// # Errors
     /// Returns those that the key does not tolerate.
     pub fn check(&self, found: &Shortfalls) -> Result<(), Shortfalls> {
-        let is_tolerated = |flaw: &Flaw| self.tolerated.flaws().any(|own| own.id == flaw.id);
-        let refused = found.only(|flaw| !is_tolerated(flaw) && !self.is_irrelevant(flaw));
+        let refused = found.only(|flaw| !self.tolerated.contains(flaw) && !self.is_irrelevant(flaw));
         if refused.is_empty() { Ok(()) } else { Err(refused) }
     }
 
@@ -138,10 +134,6 @@ pub fn verify_baseline(
 #[must_use]
 pub fn admits_milan(binding: &Binding) -> bool {
     binding.minimum_tcb.keys().any(|cpuid| is_milan(cpuid))
-}
-
-fn is_milan(cpuid: &str) -> bool {
-    family_of(cpuid) == Some(Family::Milan)
 }
 
 /// Returns the binding of a new key: the baseline's table, lowered as far as the generating `node` needs. `configured`

@@ -169,3 +169,9 @@ pub fn family_of(cpuid: &str) -> Option<Family> {
     let family = (base & 0xf).checked_add(extended << 4 | extended_model >> 4)?;
     Family::of_cpuid(family, extended_model << 4 | low >> 4)
 }
+
+/// Returns whether a CPUID is a Milan processor's.
+#[must_use]
+pub fn is_milan(cpuid: &str) -> bool {
+    family_of(cpuid) == Some(Family::Milan)
+}

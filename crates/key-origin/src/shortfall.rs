@@ -78,6 +78,11 @@ impl Shortfalls {
     }
 
     #[must_use]
+    pub fn contains(&self, flaw: &Flaw) -> bool {
+        self.flaws().any(|own| own.id == flaw.id)
+    }
+
+    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }

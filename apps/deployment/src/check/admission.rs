@@ -2,7 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use attestation::{EvidenceKind, policy::Kind, uvm};
+pub(crate) use attestation::claims::LAUNCH_MEASUREMENT;
+use attestation::{
+    EvidenceKind,
+    claims::{UVM_FEED, UVM_ISSUER},
+    policy::Kind,
+    uvm,
+};
 use crypto::sha256;
 use serde_json::{Map, Value};
 
@@ -15,9 +21,6 @@ use crate::{
 pub(crate) const PLACE: &str = "attestation policy";
 pub(crate) const HOST_DATA: &str = "x-ms-sevsnpvm-hostdata";
 pub(super) const IS_DEBUGGABLE: &str = "x-ms-sevsnpvm-is-debuggable";
-pub(crate) const LAUNCH_MEASUREMENT: &str = "x-ms-sevsnpvm-launchmeasurement";
-const UVM_ISSUER: &str = "uvm_endorsements-did";
-const UVM_FEED: &str = "uvm_endorsements-feed";
 /// A placeholder that replaces removed host data values. No real machine reports it.
 pub(crate) const NO_HOST_DATA: &str = "none";
 

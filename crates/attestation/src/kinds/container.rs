@@ -96,11 +96,13 @@ pub(super) static KIND: EvidenceKind = EvidenceKind {
 };
 
 /// The claim that holds the guest's launch measurement.
-pub(super) const LAUNCH_MEASUREMENT: &str = "x-ms-sevsnpvm-launchmeasurement";
+pub const LAUNCH_MEASUREMENT: &str = "x-ms-sevsnpvm-launchmeasurement";
 
-/// The claims that hold the utility VM's endorser and its product line (feed).
-pub(super) const UVM_ISSUER: &str = "uvm_endorsements-did";
-const UVM_FEED: &str = "uvm_endorsements-feed";
+/// The claim that holds the utility VM's endorser.
+pub const UVM_ISSUER: &str = "uvm_endorsements-did";
+
+/// The claim that holds the utility VM's product line (feed).
+pub const UVM_FEED: &str = "uvm_endorsements-feed";
 
 /// The claim that lists the transparency ledgers that registered the utility VM endorsement.
 const UVM_LEDGERS: &str = "uvm_endorsements-ledgers";

@@ -170,8 +170,8 @@ impl KeyHistory {
         // A flaw is accepted once. It is a new cause if it returns after a key that excluded it.
         let before = std::iter::once(None).chain(self.0.iter().map(Some));
         let causes = self.0.iter().zip(before).flat_map(|(key, before)| {
-            let had = move |id: &str| before.is_some_and(|before| before.missing_fixes.flaws().any(|own| own.id == id));
-            let new = key.missing_fixes.flaws().filter(move |flaw| !had(&flaw.id));
+            let had = move |flaw| before.is_some_and(|before| before.missing_fixes.contains(flaw));
+            let new = key.missing_fixes.flaws().filter(move |flaw| !had(flaw));
             new.map(|flaw| format!("{MISSING_FIX}{}:{}", flaw.id, key.entry))
         });
         (!all.is_empty()).then(|| RiskFinding::caused_by(Concern::ForgeableEvidence, texts.join(". Also, "), causes))

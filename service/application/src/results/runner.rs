@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use attestation::claims::LAUNCH_MEASUREMENT;
 use crypto::Digest;
 use protocol::jobs::RunnerGroup;
 use serde_json::{Map, Value, json};
@@ -13,9 +14,6 @@ use crate::{
     attested::{AdmittedRequest, accepts_simulated},
     groups::{Assurance, Group},
 };
-
-/// A policy can omit this claim if it lists the utility VM's endorser, but an outsider may know only the measurement.
-const LAUNCH_MEASUREMENT: &str = "x-ms-sevsnpvm-launchmeasurement";
 
 /// The SHA-256 digests that tie a result to its run.
 #[derive(Debug, Clone)]
@@ -73,6 +71,7 @@ fn disclosed_claims(request: &AdmittedRequest) -> BTreeMap<&String, &Value> {
     let claims = request.claims();
     let identifying = kind.admitting(claims);
     let is_disclosed = |name: &str| {
+        // A policy can omit the measurement if it lists the utility VM's endorser, which an outsider may not know.
         identifying.contains_key(name) || kind.required_claims().contains(&name) || name == LAUNCH_MEASUREMENT
     };
     claims.iter().filter(|(name, _)| is_disclosed(name)).collect()

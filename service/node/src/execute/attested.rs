@@ -59,7 +59,7 @@ pub(crate) struct AttestedExecutor {
     threads: Semaphore,
     caches: Arc<Caches>,
     /// The machines that a bound service key admits as clean rooms.
-    admission: Option<key_origin::Admission>,
+    pub(super) admission: Option<key_origin::Admission>,
     /// Source of VCEK certificate chains for evidence that arrives without one, as it does from most pod hosts.
     certificates: Option<Certificates>,
     /// Source of Intel TDX collateral, which pods do not send.

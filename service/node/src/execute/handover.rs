@@ -106,8 +106,9 @@ impl NodeService {
         let interface = interface.ok_or_else(|| invalid("rpc_interfaces: a successor needs one"))?;
         let url = format!("https://{}", interface.published_address);
         let verify = move || {
-            key_origin::verify(&attested)?;
-            if let Some(admission) = key_origin::Admission::from_origin(&attested) {
+            let proven = key_origin::verify(&attested)?;
+            if let Some(binding) = &attested.origin.binding {
+                let admission = key_origin::Admission::new(binding, proven.as_ref(), Some(&key_origin::BASELINE.date));
                 admission.check_node(&attested.origin.node, &node.quote_info.into())?;
             }
             Ok::<_, String>((Offer { key: attested, url }, is_admitted))

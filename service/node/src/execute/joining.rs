@@ -101,13 +101,10 @@ impl NodeService {
     /// Checks a node's evidence against the origin that is sealed with the service key, and not against the ledger, which
     /// the host can roll back.
     async fn check_binding(&self, node: String, evidence: QuoteInfo) -> Result {
-        let Some(origin) = self.identity().origin.clone() else {
+        let Some(admission) = self.admitted_machines().cloned() else {
             return Ok(());
         };
-        let check = move || {
-            let admission = key_origin::Admission::from_origin(&origin);
-            admission.map_or(Ok(()), |admission| admission.check_node(&node, &evidence.into()))
-        };
+        let check = move || admission.check_node(&node, &evidence.into());
         let checked = tokio::task::spawn_blocking(check).await;
         checked.map_err(ApiError::internal)?.map_err(|why| {
             let text = format!("This node cannot receive the service key, because {why}. It can only be a successor.");

@@ -71,13 +71,8 @@ impl NodeService {
     pub(crate) fn new(executor: Executor, node: NodeInfo, governance: Governance, attested: AttestedExecutor) -> Self {
         let (resolved_again, jwt_refresh, wanted_keys, ledger_queries) = Default::default();
         let endorsements = Endorsements::new(governance.identity().clone());
-        let attested = attested.with_admission(
-            governance
-                .identity()
-                .origin
-                .as_ref()
-                .and_then(key_origin::Admission::from_origin),
-        );
+        let origin = governance.identity().origin.as_ref();
+        let attested = attested.with_admission(origin.and_then(key_origin::Admission::from_origin));
         let inner = Inner {
             withdrawals: Withdrawals::new(executor.clone()),
             executor,
@@ -93,6 +88,11 @@ impl NodeService {
             publishers: CallerRateLimiter::new(STATEMENTS_PER_SECOND, STATEMENT_BURST),
         };
         Self { inner: Arc::new(inner) }
+    }
+
+    /// Returns the machines that the service key admits, if the key is bound.
+    pub(super) fn admitted_machines(&self) -> Option<&key_origin::Admission> {
+        self.inner.attested.admission.as_ref()
     }
 
     /// Returns the committed state without blocking.
