@@ -1,9 +1,63 @@
 //! Checks what a contract's attestation policy admits. `cgs deployment check` and every vote run this check.
 
+use attestation::claims::LAUNCH_MEASUREMENT;
 use client::{Action, ClientError, Service};
 use deployment::{DeploymentFinding, GuestBinding, GuestExpectation, MeasuredGuest, Plan};
+use serde_json::{Map, Value};
 
-use crate::{check::unless_refused, parties::contract_parties};
+use crate::{check::unless_refused, parties::contract_parties, policy_lint::HOST_DATA};
+
+/// The state of a clean room that starts from generated files, instead of with `cgs room run`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum GeneratedRoom {
+    Current,
+    /// The template trusts only another service key.
+    TrustsOtherKey,
+    /// A replacement's policy has no host data that binds a guest image to the replacement.
+    BoundToOtherContract,
+}
+
+impl GeneratedRoom {
+    /// Returns `None` if the policy admits neither a template nor a guest image.
+    pub(crate) async fn read(
+        contract: &str,
+        policy: &Map<String, Value>,
+        is_replacement: bool,
+        service: &Service,
+    ) -> client::Result<Option<Self>> {
+        let Some(host_data) = policy.get(HOST_DATA) else {
+            return Ok(None);
+        };
+        let template = unless_refused(service.deployment_spec(contract).await)?.map(|spec| spec.data);
+        if let Some(template) = template.filter(|template| template.get("resources").is_some()) {
+            let trusts_other_key = deployment::trusts_other_key(&template, service.connection().service());
+            return Ok(Some(if trusts_other_key {
+                Self::TrustsOtherKey
+            } else {
+                Self::Current
+            }));
+        }
+        if !policy.contains_key(LAUNCH_MEASUREMENT) {
+            return Ok(None);
+        }
+        // Elsewhere, host data that cannot be recomputed usually belongs to an earlier anchor, which is still valid.
+        if !is_replacement {
+            return Ok(Some(Self::Current));
+        }
+        let accepted = host_data
+            .as_array()
+            .map_or(std::slice::from_ref(host_data), Vec::as_slice);
+        let bindings = guest_bindings(contract, service).await?;
+        let is_bound = bindings
+            .iter()
+            .any(|binding| accepted.iter().any(|value| *value == binding.host_data));
+        Ok(Some(if is_bound {
+            Self::Current
+        } else {
+            Self::BoundToOtherContract
+        }))
+    }
+}
 
 /// Checks a deployment against the caller's guest `images`. Without images, a template is checked against its contract,
 /// and a guest's policy as far as its host data.

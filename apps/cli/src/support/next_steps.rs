@@ -263,6 +263,7 @@ fn command(action: &TaskAction, contract: Option<&str>, context: &Context) -> St
             trusted_host,
             answers,
             jobs,
+            is_generated,
             has_purpose,
         } => {
             let key = if *trusted_host {
@@ -271,6 +272,7 @@ fn command(action: &TaskAction, contract: Option<&str>, context: &Context) -> St
                 ""
             };
             match jobs {
+                None | Some(JobTask::StartRunner) if *is_generated => "deployment generate --help".into(),
                 None | Some(JobTask::StartRunner) if *has_purpose => format!("room run {contract}"),
                 None if *answers => format!("room run {contract}{key} --answers"),
                 None => format!("room run {contract}{key} -- PROGRAM"),

@@ -14,6 +14,7 @@ use super::{
 use crate::{
     TextKind,
     check::unless_refused,
+    deployments::GeneratedRoom,
     draft_history::{ClosedProposal, load_history},
     purpose::{Purpose, is_for_queries},
     tables::PublishedTable,
@@ -39,8 +40,8 @@ pub(super) struct Progress {
     /// The votes on anything else that concerns the contract.
     pub(super) other_votes: Vec<OpenVote>,
     pub(super) policy: Map<String, Value>,
-    /// Whether the accepted deployment trusts only another service key.
-    pub(super) is_deployment_outdated: bool,
+    /// How the clean room is deployed, if the policy admits one that `cgs deployment generate` describes.
+    pub(super) deployment: Option<GeneratedRoom>,
     /// The owners of the contract's secrets or, in a contract for queries, of the tables that have a key.
     pub(super) owners: Vec<String>,
     /// The owners that allow trusted hosts to receive a secret.
@@ -82,18 +83,10 @@ impl Progress {
                     None => Ok(None),
                 }
             };
-            let pins_host_data = progress.policy.contains_key("x-ms-sevsnpvm-hostdata");
-            let is_outdated = async {
-                let spec = if pins_host_data {
-                    unless_refused(service.deployment_spec(id).await)?
-                } else {
-                    None
-                };
-                Ok(spec.is_some_and(|spec| deployment::trusts_other_key(&spec.data, service.connection().service())))
-            };
-            let (vote, is_outdated, ()) =
-                tokio::try_join!(vote, Box::pin(is_outdated), Box::pin(progress.read_activity(service)))?;
-            progress.is_deployment_outdated = is_outdated;
+            let (policy, is_replacement) = (progress.policy.clone(), progress.terms.replaces.is_some());
+            let deployment = Box::pin(GeneratedRoom::read(id, &policy, is_replacement, service));
+            let (vote, deployment, ()) = tokio::try_join!(vote, deployment, Box::pin(progress.read_activity(service)))?;
+            progress.deployment = deployment;
             progress.vote = vote;
             progress.find_owners(secrets?);
             Ok::<_, ClientError>(())

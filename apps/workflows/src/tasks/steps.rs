@@ -12,6 +12,7 @@ use super::{
 };
 use crate::{
     decisions::{CarriedKind, Subject},
+    deployments::GeneratedRoom,
     jobs::{JobSummary, VersionState, is_run, list_members, next_reviewers},
     purpose::Purpose,
 };
@@ -157,12 +158,19 @@ fn policy(progress: &Progress, names: &Names) -> Step {
             ),
         };
     }
-    if progress.is_deployment_outdated {
+    let outdated = match progress.deployment {
+        Some(GeneratedRoom::TrustsOtherKey) => {
+            Some("Its deployment does not trust the current service certificate, so generate it again")
+        }
+        // A key release shows that some clean room meets the policy after all.
+        Some(GeneratedRoom::BoundToOtherContract) if !progress.has_released_keys => {
+            Some("Its guest image is not bound to this replacement, so generate the clean room again")
+        }
+        _ => None,
+    };
+    if let Some(summary) = outdated {
         let task = Task::for_any_party(TaskAction::ProposePolicy, &progress.parties);
-        return kind.open(
-            "Its deployment does not trust the current service certificate, so generate it again",
-            Some(task),
-        );
+        return kind.open(summary, Some(task));
     }
     match operators(progress).as_slice() {
         [] => kind.done("Agreed"),
@@ -296,6 +304,7 @@ fn clean_room(progress: &Progress, names: &Names) -> Step {
 fn run_clean_room(jobs: Option<JobTask>, progress: &Progress) -> TaskAction {
     TaskAction::RunCleanRoom {
         trusted_host: progress.needs_trusted_host(),
+        is_generated: progress.deployment.is_some() && operators(progress).is_empty(),
         answers: progress.is_for_queries() && jobs.is_none(),
         has_purpose: progress.purpose
             == Some(if jobs.is_some() {

@@ -63,6 +63,9 @@ pub enum TaskAction {
         answers: bool,
         #[serde(skip_serializing_if = "Option::is_none")]
         jobs: Option<JobTask>,
+        /// Whether the clean room starts from the files of `cgs deployment generate`.
+        #[serde(skip)]
+        is_generated: bool,
         /// Whether the contract's purpose determines the workload.
         #[serde(skip)]
         has_purpose: bool,
@@ -180,6 +183,11 @@ impl TaskAction {
             Self::PublishTable { .. } => "publish a table",
             Self::AllowTrustedHost { .. } => "decide whether the trusted host's operator may read the data",
             Self::CarryOver { kind, name } => return format!("decide whether to carry over the {kind} {name}"),
+            Self::RunCleanRoom {
+                is_generated: true,
+                jobs: None | Some(JobTask::StartRunner),
+                ..
+            } => "start the clean room from its generated deployment",
             Self::RunCleanRoom { jobs: Some(task), .. } => return task.instruction(),
             Self::RunCleanRoom { .. } => "start the clean room",
             Self::Query {

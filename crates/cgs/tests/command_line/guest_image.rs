@@ -194,6 +194,40 @@ fn d157_review_with_an_image_approves_only_the_policy_for_that_image() {
 }
 
 #[test]
+fn status_asks_for_a_new_guest_policy_after_an_amendment() {
+    let (_scratch, _node, founder) = open_service();
+    write_images(&founder);
+    founder.write("study.json", &json!({"purpose": "testing"}));
+    founder
+        .run_line("contract create study --file study.json --party member0")
+        .expect_exit(0);
+    founder.decide("contract propose study");
+    let generate = |contract: &str| {
+        founder.run_json(&format!(
+            "deployment generate {contract} --image clean-room.guest.json --to {contract}"
+        ));
+        founder.decide(&format!("policy replace {contract} --file {contract}/policy.json"));
+    };
+    let policy_is_done = |contract: &str| {
+        let status = founder.run_json(&format!("status {contract}"));
+        assert_eq!(status["steps"][2]["step"], "policy");
+        status["steps"][2]["done"] == true
+    };
+    generate("study");
+    assert!(policy_is_done("study"));
+    founder
+        .run_line("secret put study key --file study.json")
+        .expect_exit(0);
+    let status = founder.run_json("status study");
+    assert_eq!(status["next"]["command"], "cgs deployment generate --help", "{status}");
+
+    founder.decide("contract amend study --file study.json");
+    assert!(!policy_is_done("study-2"));
+    generate("study-2");
+    assert!(policy_is_done("study-2"));
+}
+
+#[test]
 fn job_runner_gets_more_memory_and_its_environment_is_shown() {
     let scratch = tempfile::tempdir().unwrap();
     let person = TestUser::new(scratch.path(), "config");
