@@ -293,6 +293,24 @@ mod tests {
     }
 
     #[test]
+    fn help_that_is_wrapped_by_hand_fits_the_help_width() {
+        fn check(command: &Command) {
+            let about = command.get_long_about().map(ToString::to_string).unwrap_or_default();
+            // clap wraps each line by itself, which would leave the end of a longer line stranded.
+            let wrapped = about
+                .split("\n\n")
+                .filter(|paragraph| paragraph.trim_end().contains('\n'));
+            for line in wrapped.flat_map(str::lines) {
+                assert!(line.chars().count() <= 100, "{}: {line}", command.get_name());
+            }
+            command.get_subcommands().for_each(check);
+        }
+        let mut root = command();
+        root.build();
+        check(&root);
+    }
+
+    #[test]
     fn noun_subcommands_are_defined_lazily() {
         assert!(!command().find_subcommand("member").unwrap().has_subcommands());
         let help = parsed("member --help").unwrap_err();

@@ -1,5 +1,5 @@
-//! The command-line interface of the Clean Room Governance Service. It contains no governance logic: other programs can
-//! do everything that a command does by using the `client` and `ledger` crates.
+//! The command-line interface of the Clean Room Governance Service. A command parses its arguments, calls a task in
+//! `client`, `workflows` or `operations`, and prints the result.
 //!
 //! A command passes through these modules, which is also a good order in which to read them:
 //!

@@ -1,5 +1,5 @@
-//! Operations on a service that take several steps or read local files. Front ends supply the arguments, receive notes
-//! through a [`toolkit::reporter::Reporter`] and display the results.
+//! The members' tasks that need `toolkit` or the node's code. Other tasks belong in `workflows`. Front ends supply the
+//! arguments, receive notes through a [`toolkit::reporter::Reporter`] and display the results.
 //!
 //! | Module | Purpose |
 //! |---|---|

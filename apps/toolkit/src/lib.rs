@@ -1,5 +1,5 @@
-//! Building blocks that the command line, the web UI and the `operations` crate share. This crate does not link the
-//! node.
+//! The member's machine: its terminal, files, child processes and embedded Python. This crate builds on `workflows`,
+//! serves the front ends and `operations`, and does not link the node.
 //!
 //! | Modules | Purpose |
 //! |---|---|

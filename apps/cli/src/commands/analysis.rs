@@ -6,13 +6,18 @@ pub(crate) mod review;
 mod text;
 
 use client::{ContractState, UserBallot};
+use crypto::shell_word;
 use serde_json::json;
 use toolkit::{
     error::{CliError, Result},
     files,
     members::MemberDirectory,
 };
-use workflows::{analyses::NewAnalysis, decisions::DocumentDecision, jobs::list_members};
+use workflows::{
+    analyses::{Analysis, NewAnalysis},
+    decisions::DocumentDecision,
+    jobs::list_members,
+};
 
 use crate::context::{Context, Session};
 use check::CheckedAnalysis;
@@ -119,13 +124,7 @@ async fn submit(args: &AnalysisArgs, votes: bool, session: &Session, context: &C
         let approvers: Vec<&str> = proposed.approvers.iter().map(|approver| approver.id.as_str()).collect();
         format!("proposed {id} to {}", list_members(&approvers, people.names()))
     };
-    let values: String = new
-        .analysis
-        .parameters
-        .keys()
-        .flat_map(|name| [" ", name, "=VALUE"])
-        .collect();
-    let run = context.command(&format!("query run {contract} {name}{values} --review"));
+    let run = run_command(contract, &name, &new.analysis, context);
     let state = match votes {
         true => approve(&new, session, context).await?,
         false => new
@@ -144,4 +143,12 @@ async fn submit(args: &AnalysisArgs, votes: bool, session: &Session, context: &C
         json!({"id": id, "state": state, "isNew": !new.was_proposed()}),
     );
     context.show(&value, || format!("{}\n{done}\nnext: {next}", checked.describe()))
+}
+
+/// Returns the command that runs an approved query, with a placeholder for each parameter.
+pub(crate) fn run_command(contract: &str, name: &str, analysis: &Analysis, context: &Context) -> String {
+    let parameters = analysis.parameters.keys();
+    let values: String = parameters.map(|name| format!(" {}=VALUE", shell_word(name))).collect();
+    let query = [contract, name].map(shell_word).join(" ");
+    context.command(&format!("query run {query}{values} --review"))
 }

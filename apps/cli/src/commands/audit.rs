@@ -57,8 +57,8 @@ pub(crate) enum AuditCommand {
 /// The ledger stores only digests of the clean rooms' attestation evidence. Use --evidence to verify
 /// the evidence itself against the attestation policy that applied at the time.
 ///
-/// The report lists who could decrypt the ledger in each period, and warns about every constitution that
-/// no cgs version shipped.
+/// The report lists who could decrypt the ledger in each period, and warns about every constitution
+/// that no cgs version shipped.
 ///
 /// The report gives the protection level of every node that this ledger records (see
 /// `cgs service verify --help`). To establish that the nodes ran cgs, pass each node image that the

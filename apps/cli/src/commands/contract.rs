@@ -179,7 +179,8 @@ impl From<ListedState> for ContractState {
 ///
 /// The terms are voted on together with the contract text, and the service enforces them. To see the
 /// terms in plain language, run `cgs contract show`. If the terms list parties, only those parties can
-/// edit the draft. A sealed text is checked like a secret before it is sent (see `cgs secret put --help`).
+/// edit the draft. A sealed text is checked like a secret before it is sent (see
+/// `cgs secret put --help`).
 ///
 /// Use --for to say whether the contract is for jobs or for queries. The parties vote on that too. A
 /// replacement has the purpose of the contract that it replaces, unless you pass --for.
@@ -191,8 +192,8 @@ impl From<ListedState> for ContractState {
 ///       --limit "secret data-key: 20" --limit "tokens: 1 an hour" \
 ///       --budget "privacy of vitals-2025: 8; warning at 80%; only approved analyses"
 ///
-/// To change an accepted contract, see `cgs contract amend`. With --replaces, every term that you do not
-/// repeat is lost.
+/// To change an accepted contract, see `cgs contract amend`. With --replaces, every term that you do
+/// not repeat is lost.
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
 pub(crate) struct CreateArgs {

@@ -130,9 +130,10 @@ pub(crate) enum DataCommand {
     /// Upload an encrypted file to your profile's store
     ///
     /// Replaces any object with the same name, and checks that the whole file arrived. If you have granted
-    /// that object with another key, or your profile is strict, the file gets a new name. A file that is not
-    /// encrypted in the age format is refused. The command uses your own credentials: AWS_ACCESS_KEY_ID and
-    /// AWS_SECRET_ACCESS_KEY or ~/.aws/credentials for S3, and your Azure sign-in for Azure Blob Storage.
+    /// that object with another key, or your profile is strict, the file gets a new name. A file that is
+    /// not encrypted in the age format is refused. The command uses your own credentials: AWS_ACCESS_KEY_ID
+    /// and AWS_SECRET_ACCESS_KEY or ~/.aws/credentials for S3, and your Azure sign-in for Azure Blob
+    /// Storage.
     ///
     ///   cgs data upload patients.tar.age
     #[command(verbatim_doc_comment)]
@@ -140,8 +141,8 @@ pub(crate) enum DataCommand {
     /// Print the configuration that lets a contract's clean rooms use your key service and storage
     ///
     /// Prints a shell script for your profile's store, and for the key service that you select with the
-    /// same options as for `cgs data grant`. The command changes no service. Review the script, and run it as
-    /// an administrator of those services. With --output json, the policies are also given as fields.
+    /// same options as for `cgs data grant`. The command changes no service. Review the script, and run it
+    /// as an administrator of those services. With --output json, the policies are also given as fields.
     ///
     /// A strict profile runs the same checks as for a deposit, and stores the verified token signing keys
     /// in Vault. Repeat the setup after the keys are rotated. AWS, Azure and MinIO fetch the keys from the
@@ -183,8 +184,8 @@ pub(crate) enum DataCommand {
     ///
     /// Specify the data as OWNER/NAME, where OWNER is the member that granted access and NAME is the name
     /// passed to `cgs data grant`. The key is never written to disk. To keep the data off the disk as well,
-    /// write it to a tmpfs or to standard output. Without FILE, or if the owner's key service holds the key,
-    /// the sidecar finds the file in the owner's storage or in its own --data-dir.
+    /// write it to a tmpfs or to standard output. Without FILE, or if the owner's key service holds the
+    /// key, the sidecar finds the file in the owner's storage or in its own --data-dir.
     ///
     ///   cgs data open hospital/patients --to /run/patients
     ///   cgs data open hospital/patients patients.tar.age --to /run/patients

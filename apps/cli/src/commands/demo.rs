@@ -33,8 +33,6 @@ const SUGGESTIONS: &[(&str, &str)] = if cfg!(feature = "web") {
     &[
         ("demo --keep", "Keep the service running and explore it in the web UI"),
         ("demo --verbose", "Show every step of this demo"),
-        ("dev", "Run your own workload in a simulated clean room"),
-        ("dev --answers", "Run a query with differential privacy"),
     ]
 } else {
     &[
@@ -43,9 +41,13 @@ const SUGGESTIONS: &[(&str, &str)] = if cfg!(feature = "web") {
     ]
 };
 
+/// The README and the manual recommend the same step.
+const NEXT_STEP: &str =
+    "Next, follow \"Run a pilot\" in the manual, which takes three organisations to an SQL job's result.";
+
 /// A build without `web` comes only from a checkout, so its user can run this command.
 const INSTALL_FULL: &str = "\
-For the web UI and simulated clean rooms, install the full cgs from the repository's root:
+For the pilot, the web UI and simulated clean rooms, install the full cgs from the repository's root:
   cargo install --locked --path crates/cgs";
 
 /// Run a demo in which three organisations agree on a contract and execute it
@@ -124,10 +126,11 @@ pub(crate) async fn run(args: &DemoArgs, context: &Context) -> Result {
 fn suggestions() -> String {
     let program = std::env::args_os().next().unwrap_or_else(|| "cgs".into());
     let cgs = shell_path(program.as_ref());
-    let mut lines = vec!["What to try next:".to_owned()];
+    let mut lines = vec!["To see more of the demo:".to_owned()];
     for (arguments, purpose) in SUGGESTIONS {
         lines.push(format!("  {cgs} {arguments:16} # {purpose}"));
     }
+    lines.push(format!("\n{NEXT_STEP}"));
     if !cfg!(feature = "web") {
         lines.push(INSTALL_FULL.to_owned());
     }

@@ -202,9 +202,10 @@ fn text(kind: DeploymentDocumentKind, contract: &str, deployment: &Deployment, c
 /// Use --sidecars to regenerate the deployment from an Azure release and compare the result. Without
 /// it, the command cannot verify that the digests in the container policy belong to that release.
 ///
-/// Use --image to check the policy for a clean room on KVM. The policy must admit the launch measurement
-/// of your own copy of the guest image, bound to this service and this contract, and nothing else.
-/// `cgs review --image` runs the same check, and refuses to approve a policy that is wrong.
+/// Use --image to check the policy for a clean room on KVM. The policy must admit the launch
+/// measurement of your own copy of the guest image, bound to this service and this contract, and
+/// nothing else. `cgs review --image` runs the same check, and refuses to approve a policy that is
+/// wrong.
 ///
 /// Use --container-policy to compare the template's container policy with one that another tool
 /// generated for the same template. The template's policy is reported as wrong if it is more permissive

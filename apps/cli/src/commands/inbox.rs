@@ -23,8 +23,8 @@ use crate::{
 /// Shows pending proposals, clean room results, invitations and restarts, newest first. Each item is
 /// followed by the commands to run next. Times come from the service's clock.
 ///
-/// The text output also lists members that have not joined, and your next step and blocked runs in the ten
-/// most recent contracts. To see these for any contract, also as JSON, run `cgs status CONTRACT`.
+/// The text output also lists members that have not joined, and your next step and blocked runs in the
+/// ten most recent contracts. To see these for any contract, also as JSON, run `cgs status CONTRACT`.
 ///
 ///   cgs inbox
 ///   cgs inbox --output json

@@ -42,12 +42,12 @@ use crate::{
 ///   cgs join --name ada
 ///
 /// With the invitation that you receive, it creates a strict profile, verifies the service and your
-/// recovery key, shows the groups that could decrypt your deposits without you, and asks you to confirm.
-/// It then activates your membership, creates a spare key and runs a recovery drill. If it is
+/// recovery key, shows the groups that could decrypt your deposits without you, and asks you to
+/// confirm. It then activates your membership, creates a spare key and runs a recovery drill. If it is
 /// interrupted, run it again.
 ///
 ///   cgs join ada-invitation.json --review
-///   cgs join ada-invitation.json --image node-0.2.0-amd64.guest.json
+///   cgs join ada-invitation.json --image node-0.3.0-amd64.guest.json
 ///
 /// The exit codes are those of `cgs service verify`.
 #[derive(Debug, clap::Args)]

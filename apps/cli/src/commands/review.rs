@@ -32,8 +32,8 @@ use upgrade::UpgradeArgs;
 
 /// Approve or reject whatever waits for you
 ///
-/// Shows each new member, contract, policy, query, job, result and upgrade that waits for your decision,
-/// with what it changes. On a terminal, it then asks you to approve, reject or decide later.
+/// Shows each new member, contract, policy, query, job, result and upgrade that waits for your
+/// decision, with what it changes. On a terminal, it then asks you to approve, reject or decide later.
 /// Each decision gets its own signature. If you provided data with --countersign, the command first
 /// countersigns whatever waits for this profile.
 ///

@@ -74,8 +74,9 @@ pub(crate) enum SecretCommand {
 /// of members with enough recovery shares and a copy of the ledger. `cgs service verify` lists them.
 ///
 /// Before it sends anything, the command checks who else could obtain the secret. A strict profile
-/// refuses with exit code 12 or 13 unless you have accepted each risk, and other profiles print warnings.
-/// A strict profile's secret is released only under the current policy, or one that you vote for.
+/// refuses with exit code 12 or 13 unless you have accepted each risk, and other profiles print
+/// warnings. A strict profile's secret is released only under the current policy, or one that you vote
+/// for.
 ///
 /// The value is read from a file, standard input or a hidden prompt. It is stored exactly as given,
 /// including any trailing newline.

@@ -106,8 +106,8 @@ pub(crate) enum ServiceCommand {
     /// Propose a new CA for pods
     ///
     /// The proposal contains the new certificate. Once it is accepted, pods need that certificate in their
-    /// init data, and the previous CA is no longer used. Rotate the CA if `cgs status` reports that its key is
-    /// stale.
+    /// init data, and the previous CA is no longer used. Rotate the CA if `cgs status` reports that its key
+    /// is stale.
     ///
     ///   cgs service rotate-pod-authority --vote
     #[command(verbatim_doc_comment)]

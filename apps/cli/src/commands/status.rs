@@ -26,9 +26,9 @@ const MAX_ITEMS: usize = 5;
 
 /// Show what you need to do, and whom the collaboration is waiting for
 ///
-/// Each of your tasks is followed by its command. The list covers the ten most recent contracts, and your
-/// decisions in all others. With a contract, the command shows its checklist (members, text, policy,
-/// data, clean room and review) and every open task.
+/// Each of your tasks is followed by its command. The list covers the ten most recent contracts, and
+/// your decisions in all others. With a contract, the command shows its checklist (members, text,
+/// policy, data, clean room and review) and every open task.
 ///
 ///   cgs status
 ///   cgs status trial

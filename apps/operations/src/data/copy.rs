@@ -104,8 +104,7 @@ impl<'a> Progress<'a> {
         self.work.check()?;
         self.done += bytes as u64;
         if self.total < u64::MAX {
-            self.line
-                .show(self.done, format_args!("of {} MB", self.total / 1_000_000));
+            self.line.show_bytes(self.done);
         }
         Ok(())
     }

@@ -52,6 +52,12 @@ impl ProgressLine {
         }
     }
 
+    /// Like [`Self::show`], with the total size as the text.
+    pub fn show_bytes(&mut self, done: u64) {
+        let megabytes = self.total.unwrap_or_default().div_ceil(1_000_000);
+        self.show(done, format_args!("of {megabytes} MB"));
+    }
+
     pub fn end(self) {
         if self.percent.is_some() {
             let _ = write!(stderr(), "\r{}\r", fit_to_width("", self.width));

@@ -110,8 +110,8 @@ fn demo_build_runs_the_demo_and_its_suggestions() {
     let scratch = tempfile::tempdir().unwrap();
     let person = user_of_demo_build(scratch.path());
     let said = person.paste(&isolated("./cgs demo")).expect_exit(0);
-    assert_in_order(&said, &["Ledger verified", "What to try next", INSTALL_FULL]);
-    let (_, closing) = said.split_once("What to try next").unwrap();
+    assert_in_order(&said, &["Ledger verified", "To see more", "Run a pilot", INSTALL_FULL]);
+    let (_, closing) = said.split_once("To see more").unwrap();
     let commands = closing.lines().filter_map(|line| line.strip_prefix("  "));
     let suggestions: Vec<_> = commands.filter(|line| *line != INSTALL_FULL).collect();
     assert!(!suggestions.is_empty(), "{said}");
@@ -198,8 +198,9 @@ fn demo_summary_fits_on_one_screen() {
         "Request refused",
         "403 ContractDisabled",
         "Ledger verified",
-        "What to try next",
-        "./cgs dev",
+        "To see more",
+        "./cgs demo --keep",
+        "Next, follow \"Run a pilot\"",
     ];
     assert_in_order(&said, &story);
     assert!(said.lines().count() < 50, "{said}");

@@ -34,10 +34,10 @@ use crate::{
 ///   cgs contract amend study --until 2027-12-31 --vote
 ///   cgs contract amend study --budget "privacy of people: rho 2"
 ///
-/// A new owner or a new text needs a replacement, which gets the next ID, such as study-2. It copies the
-/// terms and the attestation policy, and inherits the data, the consent and the spent budget. The owners
-/// then sign their tables, queries and jobs again with `cgs review`. Approved results stay available to
-/// their original recipients, under the old ID.
+/// A new owner or a new text needs a replacement, which gets the next ID, such as study-2. It copies
+/// the terms and the attestation policy, and inherits the data, the consent and the spent budget. The
+/// owners then sign their tables, queries and jobs again with `cgs review`. Approved results stay
+/// available to their original recipients, under the old ID.
 ///
 ///   cgs contract amend study --add-owner cedar --vote
 #[derive(Debug, clap::Args)]

@@ -209,7 +209,7 @@ pub(super) async fn upload(args: &UploadArgs, context: &Context) -> Result {
     let line = Mutex::new(ProgressLine::for_bytes(total));
     let progress = |sent| {
         let mut line = line.lock().unwrap_or_else(PoisonError::into_inner);
-        line.show(sent, format_args!("of {} MB", total / 1_000_000));
+        line.show_bytes(sent);
     };
     let uploaded = tokio::select! {
         uploaded = store.upload(object, file, progress) => uploaded.map_err(|why| usage!("{why}")),

@@ -22,9 +22,9 @@ use crate::{
 /// Generate a contract's deployment for Azure Container Instances or KVM
 ///
 /// Use --jobs or --answers to run the job runner or the query engine on Azure. The clean room consists
-/// of that workload and `cgs sidecar`, and its policy requires fresh evidence. The template also creates
-/// storage for the encrypted data. Add --sidecars only if an owner keeps its key in Azure Key Vault,
-/// which needs Microsoft's attestation agent as a third, privileged container.
+/// of that workload and `cgs sidecar`, and its policy requires fresh evidence. The template also
+/// creates storage for the encrypted data. Add --sidecars only if an owner keeps its key in Azure Key
+/// Vault, which needs Microsoft's attestation agent as a third, privileged container.
 ///
 /// Use --image to run either workload in a guest image on KVM. The command writes these files:
 ///

@@ -39,8 +39,8 @@ use crate::context::Context;
 ///   cgs job propose study score.py --input ada/cases --code-input birch/model
 ///   cgs job propose study project --main train.py --environment ml --input ada/patients
 ///
-/// For data that is too large for one machine, use Spark, which the contract must allow. Proposing needs
-/// neither Java nor Spark, so only `cgs job try` finds every error in Spark SQL.
+/// For data that is too large for one machine, use Spark, which the contract must allow. Proposing
+/// needs neither Java nor Spark, so only `cgs job try` finds every error in Spark SQL.
 ///
 ///   cgs job propose study join.sql --engine spark --workers 8 --input ada/visits --input birch/claims
 #[derive(Debug, clap::Args)]

@@ -35,8 +35,8 @@ const START_HINT_DELAY: Duration = Duration::from_secs(10);
 /// which every reviewer must approve before the recipients can open it.
 ///
 /// With --wait, the exit code is 0 once the output is ready for review, 13 if the run could not start,
-/// was cancelled or was rejected, and 6 if --timeout passes first. If the run is blocked, the command says
-/// why and keeps waiting. Only the output shows whether the script succeeded.
+/// was cancelled or was rejected, and 6 if --timeout passes first. If the run is blocked, the command
+/// says why and keeps waiting. Only the output shows whether the script succeeded.
 ///
 ///   cgs job run study train --review
 ///   cgs job run study overlap --set youngest=60 --wait --timeout 600
@@ -199,7 +199,8 @@ async fn wait(
             };
             context.note(format!(
                 "note: no runner has started the run yet. The runner may be busy with another run. If none is \
-                 running, the clean room's operator must start {count}: cgs room run {} --jobs{option}",
+                 running, the clean room's operator must start {count}, from its generated deployment or with: cgs room \
+                 run {} --jobs{option}",
                 shell_word(&run.contract)
             ));
         }

@@ -32,8 +32,8 @@ use crate::{
 ///   cgs job statement study train-3fa9c2d1 model.json --file model.statement.json
 ///   cgs result verify model.statement.json --service-cert service_cert.pem --output-file model.json
 ///
-/// The statement discloses the source files, the parameter values, the inputs' names and versions, and the
-/// members' IDs and certificates. It contains no other output file, no log and no key.
+/// The statement discloses the source files, the parameter values, the inputs' names and versions, and
+/// the members' IDs and certificates. It contains no other output file, no log and no key.
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
 pub(crate) struct StatementArgs {

@@ -29,9 +29,9 @@ use crate::{
 /// they already hold a quorum of the recovery shares.
 ///
 /// The command first lists the contracts that would stop. A voting member's secrets are withheld under
-/// every contract once it has left, and its withdrawals of consent keep counting. If a member is removed
-/// without its own vote, its secrets are deleted and every contract to which it is a party stops
-/// permanently.
+/// every contract once it has left, and its withdrawals of consent keep counting. If a member is
+/// removed without its own vote, its secrets are deleted and every contract to which it is a party
+/// stops permanently.
 ///
 /// If you leave, the remaining members may become able to decrypt everything that you have stored. A
 /// strict profile then votes only with --accept sole-decryptor. To stop releases and keep your share,

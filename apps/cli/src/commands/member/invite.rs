@@ -29,10 +29,11 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Admit new members from their requests, and write their invitations
 ///
-/// A request is the file NAME.pem from `cgs join --name NAME` or the web UI. The file's name becomes the
-/// member's name. Call each sender, enter the code that they read to you, and read them the service's
-/// fingerprint. The command then proposes the members, votes for them and writes NAME-invitation.json
-/// for each. If other members must vote too, pass --wait, or run it again after they have.
+/// A request is the file NAME.pem from `cgs join --name NAME` or the web UI. The file's name becomes
+/// the member's name. Call each sender, enter the code that they read to you, and read them the
+/// service's fingerprint. The command then proposes the members, votes for them and writes
+/// NAME-invitation.json for each. If other members must vote too, pass --wait, or run it again after
+/// they have.
 ///
 ///   cgs member invite ada.pem birch.pem
 ///   cgs member invite ada.pem --code 3b66-1790-7387-9f23-3c86-0749

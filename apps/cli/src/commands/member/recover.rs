@@ -19,11 +19,11 @@ use crate::{context::Context, support::gate::StandingRisks};
 /// If not, the service was recovered from an outdated backup. The command then reports the missing
 /// transaction and exits with code 11, again without voting or submitting your share.
 ///
-/// If the service key was bound to its program, the new key must be bound to a program that your profile
-/// trusts, even with --accept-rollback. The command then signs the new key, and otherwise exits with
-/// code 13. Clients follow the recovery once a majority of the voting members have signed. A strict
-/// profile also exits with code 12 unless all the service's keys were bound to programs that it trusts,
-/// or you have accepted that risk.
+/// If the service key was bound to its program, the new key must be bound to a program that your
+/// profile trusts, even with --accept-rollback. The command then signs the new key, and otherwise exits
+/// with code 13. Clients follow the recovery once a majority of the voting members have signed. A
+/// strict profile also exits with code 12 unless all the service's keys were bound to programs that it
+/// trusts, or you have accepted that risk.
 ///
 /// If these checks pass, the command shows the last recovered transaction, votes to open the service if
 /// the vote is still pending, and then decrypts and submits your share. Neither the share nor its key

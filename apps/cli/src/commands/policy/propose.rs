@@ -51,13 +51,14 @@ use crate::{
 /// the same product line, provided that they are registered in the same transparency ledger. Members
 /// must trust that ledger with `cgs software trust`. Any party can withdraw a version.
 ///
-/// --trusted-host admits a machine without a TEE, whose operator all parties trust. No hardware protects
-/// the data there: the operator can run any program and read whatever the clean room receives. A trusted
-/// host receives only the data and secrets that their owners store with --allow-trusted-host. The
-/// operator creates its key pair with `cgs room keygen`.
+/// --trusted-host admits a machine without a TEE, whose operator all parties trust. No hardware
+/// protects the data there: the operator can run any program and read whatever the clean room receives.
+/// A trusted host receives only the data and secrets that their owners store with --allow-trusted-host.
+/// The operator creates its key pair with `cgs room keygen`.
 ///
-/// With a strict profile, a new policy from --evidence requires fresh evidence, except for containers on
-/// Azure, whose sidecar usually cannot supply it. Other policies that do not require it get a warning.
+/// With a strict profile, a new policy from --evidence requires fresh evidence, except for containers
+/// on Azure, whose sidecar usually cannot supply it. Other policies that do not require it get a
+/// warning.
 ///
 ///   cgs policy propose trial \
 ///       --host-data 2c7b0a1d3f5e4c6b8a9d0e1f2a3b4c5d6e7f8091a2b3c4d5e6f708192a3b4c5d
@@ -238,10 +239,7 @@ fn claims_from_evidence(file: &Path, beside: &SupportingFiles, operation: Operat
 mod tests {
     use ::attestation::{Document, policy::Policy};
     use serde_json::json;
-    use workflows::{
-        policy_change::{LAUNCH_MEASUREMENT, container_policy_warning},
-        policy_lint::HOST_DATA,
-    };
+    use workflows::{policy_change::container_policy_warning, policy_lint::HOST_DATA};
 
     use super::*;
     use crate::commands::policy::claim_args::ClaimSource;
@@ -259,7 +257,7 @@ mod tests {
             .unwrap()
             .change
             .claims;
-        assert!(claims[LAUNCH_MEASUREMENT].is_array());
+        assert!(claims[::attestation::claims::LAUNCH_MEASUREMENT].is_array());
         assert_eq!(container_policy_warning(&claims), None);
     }
 

@@ -1,7 +1,6 @@
 //! The review of a job, an analysis or another user document.
 
 use client::{ContractState, Names, UserBallot, UserDocument};
-use crypto::shell_word;
 use serde_json::Value;
 use toolkit::{
     error::{Result, bail},
@@ -10,6 +9,7 @@ use toolkit::{
 };
 use workflows::{
     TextKind,
+    analyses::Analysis,
     decisions::{DocumentDecision, Subject, document_digest},
     jobs::{is_job, list_members},
 };
@@ -144,21 +144,18 @@ impl ProposedDocument {
         let missing: Vec<&str> = approvers
             .filter(|id| after.ballots.iter().all(|vote| vote.approver_id != *id))
             .collect();
-        Ok(match after.state.as_str() {
-            "Open" => format!(
+        Ok(match (after.state.as_str(), Analysis::from_document(&document.data)) {
+            ("Open", _) => format!(
                 "It still needs the approval of {}",
                 one_line(&list_members(&missing, &self.names))
             ),
-            "Accepted" if is_analysis(&document.data) => {
+            ("Accepted", Some(query)) => {
                 let subject = Subject::Document(document.id.clone());
-                let name = shell_word(subject.name(Some(&document.contract_id)));
-                let run = context.command(&format!(
-                    "query run {} {name} --review",
-                    shell_word(&document.contract_id)
-                ));
-                format!("Any party can now run it: {run}")
+                let name = subject.name(Some(&document.contract_id));
+                let run = analysis::run_command(&document.contract_id, name, &query, context);
+                format!("Any party can now run it: {}", one_line(&run))
             }
-            state => format!("Its proposal is {}", state.to_lowercase()),
+            (state, _) => format!("Its proposal is {}", state.to_lowercase()),
         })
     }
 }
@@ -178,7 +175,8 @@ pub(super) fn format_document(data: &Value, decision: &DocumentDecision) -> Stri
     let content = match fields.and_then(|fields| Some((fields, fields.get("text")?.as_str()?))) {
         Some((fields, query)) => {
             let mut settings = fields.clone();
-            settings.retain(|name, _| name != "text");
+            // The cost gives every amount in its budget's unit, whereas the document stores thousandths.
+            settings.retain(|name, _| name != "text" && (name != "amounts" || decision.cost.is_none()));
             table.pair("settings", one_line(&Value::from(settings).to_string()));
             quoted(query)
         }

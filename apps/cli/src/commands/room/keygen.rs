@@ -11,9 +11,9 @@ use crate::context::Context;
 /// Create an operator's key pair, to run clean rooms on a machine without a TEE
 ///
 /// Writes the private key to FILE and the public key to FILE.pub. Give the public key to the parties,
-/// who can then vote to admit your machine as a trusted host. No hardware protects the data on a trusted
-/// host. Anyone who has the private key can obtain everything that data owners allow trusted hosts to
-/// receive, so keep the file on that machine only.
+/// who can then vote to admit your machine as a trusted host. No hardware protects the data on a
+/// trusted host. Anyone who has the private key can obtain everything that data owners allow trusted
+/// hosts to receive, so keep the file on that machine only.
 ///
 ///   cgs room keygen operator.key
 #[derive(Debug, clap::Args)]

@@ -30,18 +30,19 @@ const VIRTUAL_PLATFORM: &str = "Insecure_Virtual";
 /// Verify a service before you trust it
 ///
 /// This command shows the software that the service runs and its attestation evidence, any differences
-/// from the default constitution, the members, and who can do what without a vote. It also compares
-/// the service with the invitation that you logged in with. Use --verbose to see every check that passed.
+/// from the default constitution, the members, and who can do what without a vote. It also compares the
+/// service with the invitation that you logged in with. Use --verbose to see every check that passed.
 ///
-/// The report lists the groups of members that can decrypt the ledger now and after your activation, the
-/// groups that can decrypt each of your deposits, earlier constitutions and stale keys. It also checks
-/// the origin of every key that the service has had. If each is bound to a program that you trust, no
-/// other program has held a key in any copy of the service, and `custody.serviceKey` is `bound` in the
-/// JSON output. For a key below the firmware baseline, this assumes that no evidence was forged.
+/// The report lists the groups of members that can decrypt the ledger now and after your activation,
+/// the groups that can decrypt each of your deposits, earlier constitutions and stale keys. It also
+/// checks the origin of every key that the service has had. If each is bound to a program that you
+/// trust, no other program has held a key in any copy of the service, and `custody.serviceKey` is
+/// `bound` in the JSON output. For a key below the firmware baseline, this assumes that no evidence was
+/// forged.
 ///
 /// The verified state is saved to your profile, and `cgs member activate` acknowledges exactly that
-/// state. A strict profile refuses deposits after a mismatch, and while the report lists a risk that you
-/// have not accepted. An acceptance covers only what this report shows, and not a later weakening.
+/// state. A strict profile refuses deposits after a mismatch, and while the report lists a risk that
+/// you have not accepted. An acceptance covers only what this report shows, and not a later weakening.
 ///
 /// The report gives one of three protection levels. The level covers every node, and every node that
 /// the join policy would admit:
@@ -56,16 +57,16 @@ const VIRTUAL_PLATFORM: &str = "Insecure_Virtual";
 ///       A node has no TEE, or its evidence is invalid or was recorded earlier.
 ///
 /// The level affects the exit code only if you have supplied an image. Scripts can read it from the
-/// `protection` field of the JSON output. It describes only the nodes, so also read `custody`, `quorums`
-/// and `risks`.
+/// `protection` field of the JSON output. It describes only the nodes, so also read `custody`,
+/// `quorums` and `risks`.
 ///
 /// For nodes in a TEE, the report also lists the limits that no verdict rules out: physical access or
-/// control of the BIOS, firmware fixes that are not checked, and a withdrawal that a copy of the service
-/// or your second machine undoes. Spark has run only on trusted hosts.
+/// control of the BIOS, firmware fixes that are not checked, and a withdrawal that a copy of the
+/// service or your second machine undoes. Spark has run only on trusted hosts.
 ///
 ///   cgs service verify
 ///   cgs service verify --invitation ada-invitation.json
-///   cgs service verify --image node-0.2.0-amd64.guest.json --processors 4
+///   cgs service verify --image node-0.3.0-amd64.guest.json --processors 4
 ///   cgs service verify --expect-build 5d41402a...
 ///   cgs service verify --accept virtual-platform     # trust the host of a node without a TEE
 ///
