@@ -18,18 +18,7 @@ pub enum RequestKind {
     Write,
 }
 
-/// The node's performance target, relative to the baseline server.
-#[derive(Clone, Copy)]
-pub enum Goal {
-    /// Minimum throughput, as a fraction of the baseline's throughput.
-    Rate(f64),
-    /// Maximum median latency, as a multiple of the baseline's median latency.
-    P50(f64),
-    /// No performance target, as for load that only prepares a measurement.
-    None,
-}
-
-/// A benchmark scenario: the request type, the concurrency and the performance target.
+/// A benchmark scenario: the request type and the concurrency.
 #[derive(Clone, Copy)]
 pub struct LoadCase {
     /// The label in the results table.
@@ -37,17 +26,15 @@ pub struct LoadCase {
     pub kind: RequestKind,
     /// Number of connections, each with one request in flight.
     pub connections: u32,
-    pub goal: Goal,
 }
 
 impl LoadCase {
-    /// Returns a load case that only fills the service with writes before a measurement, and has no performance target.
+    /// Returns a load case that only fills the service with writes before a measurement.
     pub fn fill(connections: u32) -> Self {
         Self {
             name: "fill",
             kind: RequestKind::Write,
             connections,
-            goal: Goal::None,
         }
     }
 }

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use serde_json::json;
 use suites::{Group, KeyFolder, Node, Result};
 
-use crate::load::{Goal, LoadCase, RequestKind, Target, median};
+use crate::load::{LoadCase, RequestKind, Target, median};
 use crate::options::Options;
 use crate::{memory, recovery};
 
@@ -16,7 +16,6 @@ const WRITES: LoadCase = LoadCase {
     name: "Durable write",
     kind: RequestKind::Write,
     connections: 64,
-    goal: Goal::None,
 };
 /// The number of times that the failover benchmark kills the leader is `--transactions` divided by this value, so that
 /// `--quick` runs fewer failovers.

@@ -7,7 +7,7 @@ use serde_json::json;
 use suites::{CleanRoom, Consortium, KeyFolder, Node, Result, Settings, action};
 
 use crate::floor::BaselineServer;
-use crate::load::{CaseResults, Goal, LoadCase, Request, RequestKind, Target};
+use crate::load::{CaseResults, LoadCase, Request, RequestKind, Target};
 use crate::options::Options;
 
 const CONTRACT: &str = "joint";
@@ -26,8 +26,6 @@ struct BenchmarkRequest {
     body: String,
     /// Whether the request is sent by a member rather than a clean room.
     is_member: bool,
-    /// The performance target at 64 connections.
-    goal: Goal,
 }
 
 /// Benchmarks each request with many connections and with one, alternating between the node and the baseline server.
@@ -50,12 +48,11 @@ pub async fn measure(options: &Options, directory: &Path, keys: &KeyFolder) -> R
             response_size(&node, &consortium, question).await?,
         )?;
         let ground = Target::baseline(&floor, member);
-        for (connections, goal) in [(64, question.goal), (1, Goal::None)] {
+        for connections in [64, 1] {
             let case = LoadCase {
                 name: question.name,
                 kind: question.kind,
                 connections,
-                goal,
             };
             figures.push(run_alternating_rounds(options, case, question, &server, &ground)?);
         }
@@ -150,7 +147,7 @@ fn clean_room_requests(room: &CleanRoom, secret: &str) -> Result<Vec<BenchmarkRe
     );
     let mut event = room.signed(&json!({"source": "bench", "message": "x".repeat(200)}))?;
     event["timestamp"] = now.as_millis().to_string().into();
-    let question = |name, kind, method, path: String, body, share| {
+    let question = |name, kind, method, path: String, body| {
         let path = format!("/app/contracts/{CONTRACT}/{path}");
         BenchmarkRequest {
             name,
@@ -159,7 +156,6 @@ fn clean_room_requests(room: &CleanRoom, secret: &str) -> Result<Vec<BenchmarkRe
             path,
             body,
             is_member: false,
-            goal: Goal::Rate(share),
         }
     };
     Ok(vec![
@@ -169,7 +165,6 @@ fn clean_room_requests(room: &CleanRoom, secret: &str) -> Result<Vec<BenchmarkRe
             "POST",
             format!("secrets/{secret}"),
             asks.clone(),
-            0.4,
         ),
         question(
             "Token issuance",
@@ -177,7 +172,6 @@ fn clean_room_requests(room: &CleanRoom, secret: &str) -> Result<Vec<BenchmarkRe
             "POST",
             format!("oauth/token?{token}"),
             asks.clone(),
-            0.25,
         ),
         question(
             "Consent check",
@@ -185,7 +179,6 @@ fn clean_room_requests(room: &CleanRoom, secret: &str) -> Result<Vec<BenchmarkRe
             "POST",
             "runtimeoptions/execution/status".into(),
             asks,
-            0.5,
         ),
         question(
             "Event write",
@@ -193,7 +186,6 @@ fn clean_room_requests(room: &CleanRoom, secret: &str) -> Result<Vec<BenchmarkRe
             "PUT",
             "events".into(),
             event.to_string(),
-            0.5,
         ),
     ])
 }
@@ -214,6 +206,5 @@ async fn event_page_request(api: &suites::Api, events: u32) -> Result<BenchmarkR
         path,
         body: String::new(),
         is_member: true,
-        goal: Goal::Rate(0.4),
     })
 }

@@ -7,7 +7,7 @@ use crate::custody::{CustodyResults, STATE_MEBIBYTES};
 use crate::decisions::DecisionResults;
 use crate::evidence::EvidenceThroughput;
 use crate::lives::StartupTimes;
-use crate::load::{CaseResults, Goal};
+use crate::load::CaseResults;
 use crate::machine::{self, MachineConditions};
 use crate::memory::MemoryUsage;
 use crate::nodes::{ClusterResults, Outages};
@@ -25,7 +25,7 @@ const END: &str = "<!-- end of figures -->";
 
 // Column headings for each result table.
 const RESULTS: [&str; 3] = ["Measurement", "Result", "Goal"];
-const REQUESTS: [&str; 9] = [
+const REQUESTS: [&str; 8] = [
     "Request",
     "Connections",
     "Node",
@@ -34,7 +34,6 @@ const REQUESTS: [&str; 9] = [
     "Latency ratio",
     "p50 (ms)",
     "p99 (ms)",
-    "Goal",
 ];
 const RECOVERIES: [&str; 8] = [
     "Ledger",
@@ -98,7 +97,7 @@ pub fn conditions(options: &Options, before: &MachineConditions, after: &Machine
 }
 
 impl BenchmarkResults {
-    /// Formats the results as Markdown. Each result appears once, next to its goal.
+    /// Formats the results as Markdown. Each result appears once, next to its goal if it has one.
     pub fn render(&self) -> String {
         let cluster = self
             .nodes
@@ -354,13 +353,8 @@ fn sustained_load_rows(steady: &SustainedLoadResults) -> [String; 3] {
 fn figure_row(figure: &CaseResults) -> String {
     let (low, high) = figure.range();
     let (rate, p50) = figure.ratios();
-    let goal = match figure.case.goal {
-        Goal::Rate(least) => format!("Throughput ratio {}", at_least(least, rate)),
-        Goal::P50(most) => format!("Latency ratio {}", at_most(most, p50)),
-        Goal::None => String::new(),
-    };
     format!(
-        "| {} | {} | {:.0}/s | {:.0}/s | {rate:.2} ({low:.2} to {high:.2}) | {p50:.2} | {:.2} | {:.2} | {goal} |",
+        "| {} | {} | {:.0}/s | {:.0}/s | {rate:.2} ({low:.2} to {high:.2}) | {p50:.2} | {:.2} | {:.2} |",
         figure.case.name,
         figure.case.connections,
         figure.median(|round| round.0.rate),

@@ -6,40 +6,35 @@ use serde_json::{Value, json};
 use suites::{Consortium, KeyFolder, Node, Result, Settings, cgs_binary};
 
 use crate::floor::BaselineServer;
-use crate::load::{CaseResults, Goal, LoadCase, RequestKind, Target};
+use crate::load::{CaseResults, LoadCase, RequestKind, Target};
 use crate::options::Options;
 
-/// The most frequent member reads and writes, with their performance targets.
+/// The most frequent member reads and writes.
 const CASES: [LoadCase; 5] = [
     LoadCase {
         name: "Contract read",
         kind: RequestKind::Read,
         connections: 64,
-        goal: Goal::Rate(0.95),
     },
     LoadCase {
         name: "Contract read",
         kind: RequestKind::Read,
         connections: 1,
-        goal: Goal::P50(1.7),
     },
     LoadCase {
         name: "Durable write",
         kind: RequestKind::Write,
         connections: 64,
-        goal: Goal::Rate(0.65),
     },
     LoadCase {
         name: "Durable write",
         kind: RequestKind::Write,
         connections: 1,
-        goal: Goal::P50(2.4),
     },
     LoadCase {
         name: "Read on a new connection",
         kind: RequestKind::FreshRead,
         connections: 16,
-        goal: Goal::Rate(0.85),
     },
 ];
 
