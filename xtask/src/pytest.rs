@@ -112,7 +112,12 @@ pub(crate) const RUNS: &[Run] = &[
         name: "packages::pilot",
         needs: &["Node.js", "bubblewrap", "a working job sandbox"],
         directory: "tests/packages",
-        files: Files::Only(&["test_pilot.py", "test_decisions.py", "test_round_trips.py"]),
+        files: Files::Only(&[
+            "test_pilot.py",
+            "test_decisions.py",
+            "test_member_guides.py",
+            "test_round_trips.py",
+        ]),
         ..DEFAULT
     },
     Run {

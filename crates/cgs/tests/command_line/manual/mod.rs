@@ -36,13 +36,13 @@ const PAGE_TIMEOUT_SECS: &str = "180";
 const MEMBERS: [&str; 4] = ["ada", "birch", "cedar", "helio"];
 /// Pages that need another environment. "The manual" in `tests/README.md` lists their tests.
 const TESTED_ELSEWHERE: [&str; 8] = [
+    "docs/members/jobs.md",
     "docs/members/own-services.md",
+    "docs/members/queries.md",
     "docs/members/spark.md",
     "docs/operate/high-availability.md",
-    "docs/tutorials/first-job.md",
     "docs/tutorials/first-workload.md",
     "docs/tutorials/pilot.md",
-    "docs/tutorials/private-query.md",
     "docs/workloads/write.md",
 ];
 
@@ -61,7 +61,7 @@ macro_rules! pages {
 }
 
 pages! {
-    quickstart: "docs/start/quickstart.md",
+    quickstart: "crates/cgs/tests/command_line/manual/further/quickstart.txt",
     agent: "docs/members/agent.md",
     auditor: "docs/operate/audit.md",
     azure: "docs/operate/azure.md",
@@ -72,7 +72,6 @@ pages! {
     portal: "docs/members/team-portal.md",
     identity: "docs/workloads/identity.md",
     install: "docs/start/install.md",
-    jobs: "docs/members/jobs.md",
     keys: "docs/members/keys.md",
     kvm: "docs/operate/kvm.md",
     member: "docs/members/join.md",

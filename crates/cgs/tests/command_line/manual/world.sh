@@ -135,7 +135,7 @@ service() {
     join cedar ada birch
 }
 
-# A service like the one that docs/start/quickstart.md leaves running, with Ada as its only member.
+# A running service with Ada as its only member.
 quickstart_service() {
     as ada
     cgs node init my-service --strict --founder ada
