@@ -54,9 +54,9 @@ class Company:
 
 
 @contextmanager
-def company(consortium: Consortium, profile: str) -> Iterator[Company]:
+def company(consortium: Consortium, profile: str, name: str = "desk", two_people: str = "votes") -> Iterator[Company]:
     """Starts the desk of a member of the demonstration, and the provider."""
-    directory = consortium.directory.parent / "desk"
+    directory = consortium.directory.parent / name
     directory.mkdir()
     port, provider = free_port(), free_port()
     company = Company(f"https://localhost:{port}", f"http://127.0.0.1:{provider}")
@@ -75,7 +75,7 @@ def company(consortium: Consortium, profile: str) -> Iterator[Company]:
         },
         "provider": {"issuer": company.provider, "client_id": "cgs-desk", "client_secret_file": "client_secret"},
         "roles": {"draft": ["engineering"], "sign": ["legal"]},
-        "two_people": ["votes"],
+        "two_people": [two_people],
         "sessions": {"check_seconds": 1, "sign_minutes": 10},
     }
     (directory / "desk.json").write_text(json.dumps(settings))

@@ -96,6 +96,11 @@ def sideways_scrolling(page: Page) -> list[str]:
     return [f"scrolls sideways by {wider} pixels at {NARROWEST}"] if wider > 0 else []
 
 
+def internal_names(page: Page) -> list[str]:
+    """Returns the visible lines that name a budget's unit or a language version, or start with a Markdown mark."""
+    return re.findall(r"^(?:#+ .*|.*\b(?:rho|people_\d)\b.*)$", page.inner_text("body"), re.MULTILINE)
+
+
 def kind(path: str) -> str:
     """Returns the address of a page without the ids and values in it."""
     path, _, query = path.partition("?")

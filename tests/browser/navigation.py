@@ -1,4 +1,4 @@
-"""Navigation on the pages of runs and results, which also reload themselves when their state changes."""
+"""Navigation between a contract's tabs, and on pages that reload themselves when their state changes."""
 
 from playwright.sync_api import Error, Page
 
@@ -10,3 +10,15 @@ def reload(page: Page) -> None:
     except Error:
         page.wait_for_timeout(1000)
         page.reload()
+
+
+def open_tab(page: Page, name: str) -> None:
+    """Opens a tab of the contract that the page shows."""
+    page.get_by_role("navigation", name="Contract", exact=True).get_by_role("link", name=name).click()
+    page.wait_for_load_state()
+
+
+def give_consent(page: Page) -> None:
+    """Gives consent again from a contract's overview, by way of the agreement that it covers."""
+    page.get_by_role("link", name="Review and give consent").click()
+    page.get_by_role("switch", name="Your consent").click()

@@ -53,6 +53,7 @@ def join(page: Page, name: str, invitation: Path | None = None, *, is_strict: bo
     expect(page.get_by_role("heading", level=1)).to_contain_text("its software cannot be verified")
     # The start pages create strict profiles, which register a spare key. `cgs login` does so only with --strict.
     if is_strict:
+        page.get_by_text("raised no warning").click()
         expect(page.get_by_text("You hold the recovery key that is registered for you.")).to_be_visible()
         with page.expect_download():
             page.get_by_role("button", name="Create and download spare key").click()

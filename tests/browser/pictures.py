@@ -1,24 +1,23 @@
 """Takes the pictures for the documentation: `pictures.py DIRECTORY`.
 
 Times, keys and transactions differ in each run. They are replaced, so that a picture changes only with the page.
+The figures of an answer are real, so their noise differs in each run.
 """
 
 from __future__ import annotations
 
 import base64
-import os
-import re
 import sys
-import time
 from pathlib import Path
 
-from playwright.sync_api import Browser, Page
+from playwright.sync_api import Browser, FloatRect, Page
 
-from harness import Consortium, chromium, demonstration, running, scratch, target
-from ports import free_port
+from harness import Consortium, chromium, demonstration
+from sample import ANSWER_SECONDS, README_OPTIONS, Sample, readme_query, sample
 
 MAX_BYTES = 150_000
-START_SECONDS = 180
+# Space around a cropped area, in CSS pixels.
+MARGIN = 16
 # Replaces texts that differ between two runs with others of the same form.
 STEADY = r"""() => {
     for (const time of document.querySelectorAll('time'))
@@ -58,7 +57,11 @@ class Album:
         """Takes a picture of the upper part of a page."""
         page.evaluate(STEADY)
         width = page.viewport_size["width"] if page.viewport_size else 0
-        png = page.screenshot(clip={"x": 0, "y": 0, "width": width, "height": height}, full_page=True)
+        self.add_area(name, page, {"x": 0, "y": 0, "width": width, "height": height})
+
+    def add_area(self, name: str, page: Page, area: FloatRect) -> None:
+        """Takes a picture of an area of a page, whose text stays as it is."""
+        png = page.screenshot(clip=area, full_page=True)
         picture = base64.b64decode(self.encoder.evaluate(SMALLER, base64.b64encode(png).decode()))
         assert len(picture) < MAX_BYTES, f"{name}: {len(picture)} bytes"
         file = self.directory / f"{name}.webp"
@@ -93,42 +96,57 @@ def prepare(consortium: Consortium) -> None:
     consortium.cgs("birch", "contract", "vote", "sepsis-2", "--accept", "--unread")
 
 
-def take(album: Album, browser: Browser, consortium: Consortium) -> None:
-    """Takes the pictures of contracts."""
-    context = browser.new_context(viewport={"width": 1100, "height": 800}, device_scale_factor=1.5)
-    page = context.new_page()
+def take_inbox(album: Album, browser: Browser, consortium: Consortium) -> None:
+    """Takes a picture of a proposal that awaits a vote."""
+    page = browser.new_page(viewport={"width": 1100, "height": 800}, device_scale_factor=1.5)
     page.goto(consortium.page("ada-hospital"))
     album.add("inbox", page, 960)
-    page.goto(page.url + "/contracts/sepsis-early-warning")
-    album.add("contract", page, 1040)
-    page.goto(consortium.page("ada-hospital") + "/start")
-    page.get_by_role("button", name="Check the service").click()
-    album.add("verdict", page, 640)
 
 
-def take_editor(album: Album, browser: Browser) -> None:
-    """Takes a picture of the query editor, with the tables of `cgs dev --answers`."""
-    directory = scratch("pictures-editor")
-    log = directory / "dev.log"
-    # The environment of the packages has the query engine's libraries.
-    os.environ["PATH"] = f"{target() / 'packages/venv/bin'}:{os.environ['PATH']}"
-    with running(log, "dev", "--answers", "--dir", directory / "dev", "--port", str(free_port())):
-        deadline = time.monotonic() + START_SECONDS
-        while not (link := re.search(r"Next: .*\s+(http://\S+)\n", log.read_text())):
-            assert time.monotonic() < deadline, log.read_text()
-            time.sleep(0.1)
-        page = browser.new_page(viewport={"width": 1440, "height": 900})
-        page.goto(link[1])
-        page.goto(page.url.partition("/analyses/")[0] + "/new-analysis")
-        page.get_by_role("link", name="Overlap").click()
-        page.locator("#tried").wait_for(timeout=START_SECONDS * 1000)
-        page.locator(".guidance").evaluate("banner => banner.remove()")
-        album.add("editor", page, 1040)
+def take_answer(album: Album, page: Page, simulation: Sample) -> None:
+    """Has the README's query approved, run and reviewed, and takes a picture of the answer's chart."""
+    simulation.propose("wards", readme_query(), *README_OPTIONS, "--title", "Spending by ward")
+    simulation.cgs("ada", "user-document", "vote", "sample.wards", "--accept", "--unread")
+    page.goto(simulation.link.replace("spending", "wards"))
+    page.get_by_role("button", name="Sign: run this query").click()
+    page.get_by_text("Next: ada reviews an answer.").wait_for(timeout=ANSWER_SECONDS * 1000)
+    page.get_by_role("link", name="Continue as ada").click()
+    page.get_by_role("button", name="Open the answer").click()
+    page.get_by_text("Approve", exact=True).click()
+    page.get_by_role("button", name="Sign: release the answer").click()
+    page.get_by_text("Approved by ada").wait_for()
+    page.set_viewport_size({"width": 900, "height": 800})
+    chart = page.get_by_role("table").bounding_box()
+    assert chart
+    album.add_area(
+        "answer", page, {"x": 0, "y": chart["y"] - MARGIN, "width": 900, "height": chart["height"] + 2 * MARGIN}
+    )
+
+
+def take_overview(album: Album, page: Page, simulation: Sample) -> None:
+    """Takes a picture of the contract as its reviewer sees it, while one answer and one analysis are waiting."""
+    overview = page.url.partition("/results/")[0]
+    simulation.propose(
+        "regions", readme_query().replace("ward", "region"), *README_OPTIONS, "--title", "Spending by region"
+    )
+    page.goto(simulation.link)
+    page.get_by_role("button", name="Sign: run this query").click()
+    page.get_by_text("waiting for review").wait_for(timeout=ANSWER_SECONDS * 1000)
+    page.set_viewport_size({"width": 1100, "height": 800})
+    page.goto(overview)
+    page.locator(".guidance").evaluate("banner => banner.remove()")
+    panels = page.locator(".overview").bounding_box()
+    assert panels
+    album.add("contract", page, int(panels["y"] + panels["height"]) + MARGIN)
 
 
 if __name__ == "__main__":
-    with demonstration("pictures") as consortium, chromium() as browser:
-        prepare(consortium)
+    with chromium() as browser:
         album = Album(Path(sys.argv[1]), browser)
-        take(album, browser, consortium)
-        take_editor(album, browser)
+        with demonstration("pictures-inbox") as consortium:
+            prepare(consortium)
+            take_inbox(album, browser, consortium)
+        with sample("pictures") as simulation:
+            page = browser.new_page(device_scale_factor=2)
+            take_answer(album, page, simulation)
+            take_overview(album, page, simulation)

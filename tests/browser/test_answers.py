@@ -15,11 +15,12 @@ from playwright.sync_api import Browser, Locator, Page, expect
 
 from harness import cgs, running, scratch, target, user_interface
 from looks import faults
-from navigation import reload
+from navigation import give_consent, reload
 from onboarding import approve, invite, join, make_key, stop_services
 from ports import free_port
 
 CONTRACT = "/ui/contracts/study"
+DATA = f"{CONTRACT}/data"
 # An answer is released some seconds after its question has started.
 ANSWER_SECONDS = 60
 PATIENTS = 600
@@ -29,7 +30,7 @@ QUERY = "Count people in claims and patients, by patients.ward"
 FACTS = (
     "Groups the people by patients.ward.",
     "People [1]: ±14",
-    "rho 0.02 of the privacy budget “privacy of people”, whose total is rho 1 (epsilon 7.8",
+    "0.02 of the privacy budget “privacy of people”, whose total is 1 (epsilon 7.8",
 )
 # The last two try to be more than text.
 WARDS = ("Herz und Gefäße", '<b class="planted">', "=1+1")
@@ -127,12 +128,13 @@ def agree_on_contract(author: Page, other: Page) -> None:
 
 def admit_host(operator: Page, other: Page, public_key: Path) -> None:
     """Allows the operator's machine to run the clean room."""
-    operator.goto(CONTRACT)
+    operator.goto(DATA)
+    operator.get_by_role("link", name="admitted a clean room").click()
     operator.locator("summary", has_text="Admit a trusted host").first.click()
-    tables = operator.get_by_role("region", name="Tables")
-    tables.locator("[name=operator]").fill("birch")
-    tables.get_by_label("Operator's public key").set_input_files(public_key)
-    tables.get_by_role("button", name="Continue").click()
+    policy = operator.get_by_role("region", name="Attestation policy")
+    policy.locator("[name=operator]").fill("birch")
+    policy.get_by_label("Operator's public key").set_input_files(public_key)
+    policy.get_by_role("button", name="Continue").click()
     operator.get_by_role("button", name="Sign:").click()
     operator.wait_for_url(re.compile("/ui/proposals/"))
     approve(other)
@@ -156,13 +158,13 @@ def write_tables(directory: Path) -> tuple[Path, Path]:
 
 def publish(page: Page, file: Path, folder: Path) -> None:
     """Signs a table's description, and delivers its encrypted file to the folder that the clean room reads."""
-    page.goto(CONTRACT)
+    page.goto(DATA)
     page.get_by_text("Choose a folder for your encrypted files").click()
     page.get_by_label("Folder").fill(str(folder))
     page.get_by_role("button", name="Use this folder").click()
     page.get_by_label("To add a table").set_input_files(file)
     page.get_by_role("button", name="Upload", exact=True).click()
-    page.get_by_role("checkbox", name=re.compile("trusted host")).check()
+    page.get_by_role("radio", name="Yes. No hardware").check()
     # The signature must cover a name that was typed just before.
     name = file.stem.removesuffix("-export")
     page.get_by_label("Table name").fill(name)
@@ -195,7 +197,7 @@ def check_query(page: Page, text: str) -> None:
 
 def propose_analysis(birch: Page) -> None:
     """Starts from the first template, rewrites its SQL, and signs the translation under a title of its own."""
-    birch.goto(CONTRACT)
+    birch.goto(f"{CONTRACT}/analyses")
     birch.get_by_role("link", name="Propose an analysis").click()
     expect(birch.locator(".cards a").first).to_have_text("Overlap")
     expect(birch.locator(".cards li").last).to_contain_text("It needs two tables that can be joined, each with one")
@@ -277,6 +279,17 @@ def test_two_parties_get_a_reviewed_answer(study: Study) -> None:
     open_inbox(birch)
     expect(birch.get_by_role("heading", level=1)).not_to_have_text(TITLE)
     expect(approved).to_be_hidden()
+
+
+def test_a_trusted_host_needs_no_deployment(study: Study) -> None:
+    page = study.ada
+    page.goto(CONTRACT)
+    expect(page.get_by_text("of birch can read the data that it receives")).to_be_visible()
+    page.get_by_role("link", name="trusted host").click()
+    expect(page.get_by_role("region", name="Attestation policy")).to_be_visible()
+    expect(page.get_by_role("main")).not_to_contain_text(re.compile("Deployment|Azure|Not verified"))
+    page.get_by_role("link", name="Move the clean room to confidential hardware").click()
+    expect(page.get_by_text("Propose a deployment and its policy")).to_be_visible()
 
 
 def test_author_enters_the_bound_of_a_total_and_corrects_a_refused_line(study: Study) -> None:
@@ -375,19 +388,17 @@ def test_preview_page_leads_back_and_signs(browser: Browser, study: Study) -> No
 def test_a_table_changes_with_its_files(browser: Browser, study: Study) -> None:
     """Birch makes a mistake first, brings a newer file later, and takes the table back. Scripts are not needed."""
     page = without_scripts(browser, study.birch)
-    page.goto(CONTRACT)
-    page.get_by_text("Add another table").click()
+    page.goto(DATA)
     # A file of another kind is refused where it was chosen.
     page.get_by_label("To add a table").set_input_files(
         {"name": "visits.pdf", "mimeType": "application/pdf", "buffer": b"%PDF-1.7\n"}
     )
     page.get_by_role("button", name="Upload", exact=True).click()
     expect(page.get_by_role("main")).to_contain_text("visits.pdf is not a CSV file.")
-    page.goto(CONTRACT)
+    page.goto(DATA)
     visits = study.directory / "Besuche 2025.csv"
     rows = [f"{number};{number % 28 + 1:02}.03.2025;{number % 50},50" for number in range(1000, 1200)]
     visits.write_text("\r\n".join(["Kundennummer;Tag;Betrag (EUR)", *rows, ""]), encoding="cp1252")
-    page.get_by_text("Add another table").click()
     page.get_by_label("To add a table").set_input_files(visits)
     page.get_by_role("button", name="Upload", exact=True).click()
     looker = study.birch
@@ -395,8 +406,13 @@ def test_a_table_changes_with_its_files(browser: Browser, study: Study) -> None:
     look(looker, "describe")
     page.get_by_label("Table name").fill("visits")
     most = page.get_by_role("group", name="Betrag (EUR)").get_by_role("textbox", name="to", exact=True)
-    most.fill("40")
     show, sign = (page.get_by_role("button", name=name) for name in ("Update preview", "Sign: publish"))
+    most.fill("45")
+    sign.click()
+    # Without an answer, the table would be published although the only clean room cannot read it.
+    expect(page.get_by_role("alert")).to_contain_text("Choose whether their operators may read the data")
+    page.get_by_role("radio", name="No. The contract admits no other").check()
+    most.fill("40")
     sign.click()
     # What is signed has stood on the page before.
     expect(page.get_by_role("alert")).to_contain_text("The description has changed since the last preview.")
@@ -410,10 +426,12 @@ def test_a_table_changes_with_its_files(browser: Browser, study: Study) -> None:
     visits.write_text(visits.read_text(encoding="cp1252").replace("\n1000;", "\n1000;0"), encoding="cp1252")
     replace = page.get_by_role("button", name="Replace the file")
     page.get_by_label("Drop a CSV file here").set_input_files(visits)
+    page.get_by_role("radio", name="No. The").check()
     replace.click()
     expect(page.get_by_role("alert")).to_contain_text("Tag, line 2:")
     page.get_by_label("Leave out the values").check()
     page.get_by_label("Drop a CSV file here").set_input_files(visits)
+    page.get_by_role("radio", name="No. The").check()
     replace.click()
     expect(page.get_by_role("alert")).to_be_hidden()
 
@@ -422,7 +440,7 @@ def test_a_table_changes_with_its_files(browser: Browser, study: Study) -> None:
     expect(page.get_by_text("You have withdrawn this table.")).to_be_visible()
     looker.goto(page.url)
     look(looker, "table")
-    study.ada.goto(CONTRACT)
+    study.ada.goto(DATA)
     expect(study.ada.get_by_role("region", name="Tables")).to_contain_text("withdrawn by birch")
 
 
@@ -435,9 +453,8 @@ def test_folder_of_parts_is_described_with_its_times(study: Study) -> None:
         rows = [f"p{number}@example.com,2025-03-01 {hour}:00" for number in range(60)]
         (export / f"region={region}/part-0.csv").write_text("\n".join(["email,seen", *rows, ""]))
     (export / "_SUCCESS").touch()
-    page.goto(CONTRACT)
-    page.get_by_text("Add another table").click()
-    page.get_by_text("The table is exported in several parts").click()
+    page.goto(DATA)
+    page.get_by_text("More options").first.click()
     page.get_by_label("Directory with the Parquet or CSV parts").set_input_files(export)
     page.get_by_role("button", name="Upload", exact=True).click()
     sheet = page.locator("#sheet")
@@ -451,7 +468,7 @@ def test_folder_of_parts_is_described_with_its_times(study: Study) -> None:
 
 def open_analysis(page: Page) -> None:
     """Opens the page for asking a question."""
-    page.goto(CONTRACT)
+    page.goto(f"{CONTRACT}/analyses")
     page.get_by_role("region", name="Queries").get_by_role("link", name=TITLE).first.click()
 
 
@@ -460,11 +477,11 @@ def check_stopped_contract(ada: Page, birch: Page) -> None:
     ada.goto(CONTRACT)
     consent = ada.get_by_role("region", name="Your consent").get_by_role("switch")
     consent.click()
-    expect(consent).to_have_attribute("aria-checked", "false")
+    expect(ada.get_by_text("Suspended by you.")).to_be_visible()
     open_analysis(birch)
     expect(birch.get_by_text("because ada withdrew consent, which suspends the contract")).to_be_visible()
     expect(birch.get_by_role("button", name="Sign: run this query")).to_be_hidden()
-    consent.click()
+    give_consent(ada)
     expect(consent).to_have_attribute("aria-checked", "true")
 
 

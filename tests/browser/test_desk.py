@@ -13,6 +13,7 @@ from playwright.sync_api import Browser, Page, expect
 from company import Company, company
 from harness import Consortium, cgs, demonstration, processor_seconds, slowness
 from looks import faults
+from navigation import give_consent
 
 PHONE, LAPTOP = 390, 1280
 MAX_BYTES = 150_000
@@ -158,7 +159,9 @@ def test_a_table_is_signed_by_two_people_and_restored_by_consent(people: People)
     store.mkdir()
     people.consortium.cgs(me, "data", "store", store)
 
-    lea.goto("/ui/contracts/wards")
+    lea.goto("/ui/contracts/wards/data")
+    # The contract states no purpose, so its usual form takes a file.
+    lea.get_by_text("other ways to add data").click()
     lea.get_by_label("To add a table").set_input_files(file)
     lea.get_by_role("button", name="Upload", exact=True).click()
     lea.get_by_label("Table name").fill("patients")
@@ -205,7 +208,8 @@ def check_analysis_needs_two_people(people: People) -> None:
     eve = people.eve
     eve.goto("/ui/contracts/wards/new-analysis?table=patients&by1=patients.ward")
     eve.get_by_role("link", name="Edit the query as text").click(timeout=30_000)
-    eve.get_by_text("SQL requires tables whose privacy budget is measured in rho").wait_for(timeout=30_000)
+    eve.get_by_text("SQL is not available in this contract").click(timeout=30_000)
+    expect(eve.get_by_text("SQL requires tables whose privacy budget is measured in rho")).to_be_visible()
     expect(eve.get_by_role("button", name="Sign:")).to_be_hidden()
     eve.get_by_role("button", name="Save as a draft").click(timeout=30_000)
     eve.wait_for_url(re.compile("/ui/user-documents/"), timeout=30_000)
@@ -227,6 +231,22 @@ def check_analysis_needs_two_people(people: People) -> None:
     eve.goto(people.lea.url)
     expect(eve.get_by_role("heading", level=1)).to_have_text("People in patients by ward")
     expect(eve.get_by_role("button", name="Sign: run this query")).to_be_hidden()
+
+
+def test_the_second_person_reads_the_agreement_before_consent_is_given(people: People, browser: Browser) -> None:
+    """Birch has a portal of its own, which requires two people for consent."""
+    people.consortium.cgs("birch", "consent", "withdraw", "sepsis-early-warning")
+    with company(people.consortium, "birch", "birch-desk", two_people="consent") as birch:
+        lea, lou = (birch.arrive(browser, name, LAPTOP) for name in ("Lea", "Lou"))
+        lea.goto("/ui/contracts/sepsis-early-warning")
+        give_consent(lea)
+        lou.goto(lea.url)
+        expect(lou.get_by_role("heading", level=1)).to_have_text("Lea wants to give consent for sepsis-early-warning.")
+        for section in ("Terms", "Attestation policy"):
+            expect(lou.get_by_role("region", name=section)).to_be_visible()
+        lou.get_by_text("Confirm", exact=True).click()
+        lou.get_by_role("button", name="Sign: give consent").click()
+        expect(lou.get_by_role("switch", name="Your consent")).to_be_checked()
 
 
 def test_what_waits_for_a_new_sign_in_is_kept(people: People, browser: Browser) -> None:

@@ -91,8 +91,8 @@ def test_an_annex_to_a_sealed_contract_says_who_reads_it(browser: Browser, conso
 def test_the_key_of_a_company_is_no_key_of_data(browser: Browser, consortium: Consortium) -> None:
     """Other private keys are stored once somebody says that they are meant."""
     ada = arrive(browser, consortium, "ada-hospital")
-    ada.goto("/ui/contracts/sepsis-early-warning")
-    ada.get_by_text("Store a data key").click()
+    ada.goto("/ui/contracts/sepsis-early-warning/data")
+    ada.get_by_text("other ways to add data").click()
 
     def store(file: Path) -> None:
         ada.get_by_label(re.compile("^Name")).fill("patients")

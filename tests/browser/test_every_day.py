@@ -10,8 +10,9 @@ import pytest
 from playwright.sync_api import Browser, Page, expect
 
 from harness import Consortium, cgs, clean_room, demonstration
+from navigation import give_consent
 
-CONTRACT = "/ui/contracts/sepsis-early-warning/rooms"
+CONTRACT = "/ui/contracts/sepsis-early-warning"
 # A part of a page asks for changes every three seconds.
 LIVE = 10_000
 
@@ -57,16 +58,21 @@ def test_a_withdrawn_consent_is_seen_at_once(people: People) -> None:
         page.goto(CONTRACT)
     mine, others = (page.get_by_role("switch", name="Your consent") for page in (people.ada, people.helio))
     note = people.helio.get_by_text("Ada Hospital withdrew consent, so no keys are being released.")
-    expect(mine).not_to_be_checked()
+    withdrawn = people.ada.get_by_text("You have withdrawn consent")
+    expect(withdrawn).to_be_visible()
+    # The overview shows neither the terms nor the policy, so it cannot give consent.
+    expect(mine).to_have_count(0)
     expect(note).to_be_visible()
-    announced = people.helio.get_by_role("status")
+    activity = people.helio.context.new_page()
+    activity.goto(f"{CONTRACT}/results")
+    announced = activity.get_by_role("status")
     expect(announced).to_be_empty()
     element = announced.element_handle()
-    mine.click()
+    give_consent(people.ada)
     expect(mine).to_be_checked()
     expect(note).to_be_hidden(timeout=LIVE)
     mine.click()
-    expect(mine).not_to_be_checked()
+    expect(withdrawn).to_be_visible()
     expect(note).to_be_visible(timeout=LIVE)
     expect(others).to_be_checked()
     # Screen readers follow an element only as long as it stays in the page.
@@ -82,20 +88,21 @@ def test_d56_a_form_from_before_a_withdrawal_gives_no_consent(people: People) ->
     page = people.birch
     page.goto(CONTRACT)
     switch = page.get_by_role("switch", name="Your consent")
+    withdrawn = page.get_by_text("You have withdrawn consent")
     switch.click()
-    expect(switch).not_to_be_checked()
+    expect(withdrawn).to_be_visible()
     other_tab = page.context.new_page()
-    other_tab.goto(CONTRACT)
-    switch.click()
+    other_tab.goto(f"{CONTRACT}/agreement")
+    give_consent(page)
     expect(switch).to_be_checked()
     switch.click()
-    expect(switch).not_to_be_checked()
+    expect(withdrawn).to_be_visible()
     other_tab.get_by_role("switch", name="Your consent").click()
     expect(other_tab.get_by_text("You withdrew your consent to contract")).to_be_visible()
     other_tab.close()
     page.reload()
-    expect(switch).not_to_be_checked()
-    switch.click()
+    expect(withdrawn).to_be_visible()
+    give_consent(page)
     expect(switch).to_be_checked()
 
 
@@ -129,6 +136,7 @@ def test_a_result_leaves_after_its_review(people: People) -> None:
         cgs("result", "submit", plain, "--summary", "weights", "--to", locked, "--sidecar", address)
     for page in (people.birch, people.ada):
         page.goto(CONTRACT)
+        page.get_by_role("link", name="Review the result").click()
         page.get_by_label("Encrypted file").set_input_files(locked)
         with page.expect_download() as download:
             page.get_by_role("button", name="Open weights.csv").click()

@@ -16,12 +16,13 @@ from playwright.sync_api import Browser, FilePayload, Page, expect
 
 from harness import cgs, running, scratch
 from looks import faults
-from navigation import reload
+from navigation import open_tab, reload
 from ports import free_port
 
 BWRAP = Path(os.environ.get("CGS_BWRAP") or "/usr/bin/bwrap")
 START_SECONDS = 180.0
 RUN_SECONDS = 60.0
+BACKGROUND = "element => getComputedStyle(element).backgroundColor"
 MARKUP = "<img class=planted src=x>"
 SCRIPT = f"""\
 import csv, cgs_job  # {MARKUP} \u202e
@@ -154,6 +155,8 @@ def test_a_script_is_approved_run_and_reviewed(trial: Trial) -> None:
 
 def propose_and_run(ada: Page, birch: Page) -> None:
     """Birch's mistake keeps the uploaded script and the choices, and Ada reads the script as it will run."""
+    open_tab(birch, "Analyses")
+    expect(birch.get_by_role("main").get_by_role("heading", level=2)).to_have_text(["Jobs"])
     birch.get_by_role("link", name="Propose a job", exact=True).click()
     birch.get_by_label("Script file").set_input_files(upload("count.py", SCRIPT))
     birch.get_by_label("patients").select_option(label="Current version only")
@@ -168,6 +171,11 @@ def propose_and_run(ada: Page, birch: Page) -> None:
 
     follow_inbox(ada, "A job needs your approval: count, version 1.")
     expect(ada.get_by_role("region", name="Risks")).to_contain_text("U+202E on line 1")
+    expect(ada.get_by_role("heading", level=2).first).to_have_text("The script")
+    expect(ada.get_by_role("link", name="Read the risks")).to_be_in_viewport()
+    expect(ada.get_by_role("region", name="The script").get_by_role("listitem").first).to_be_in_viewport()
+    approve, reject = (ada.locator(".verb", has_text=verb).evaluate(BACKGROUND) for verb in ("Approve", "Reject"))
+    assert approve != reject
     lines = ada.get_by_role("region", name="The script").get_by_role("listitem")
     assert lines.all_inner_texts() == SCRIPT.replace("\u202e", "\\u{202e}").splitlines()
     decide(ada, "Approve", "Sign: approve this job")
@@ -282,6 +290,7 @@ def open_archive(page: Page, archive: Path) -> None:
 
 def propose_project(birch: Page) -> None:
     """A missing library is refused, and the form keeps every uploaded file."""
+    open_tab(birch, "Analyses")
     decide(birch, "Receive a private output", "Show my public key")
     key = birch.locator("pre").inner_text()
     birch.go_back()

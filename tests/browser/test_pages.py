@@ -18,9 +18,9 @@ from looks import accessibility_faults, kind, sideways_scrolling
 
 CONTRACTS = 10_000
 TEXT = "Purpose. Falls are counted by district.\n\nDeletion. After 30 days."
-BEGINNINGS = ["/ui", "/ui/start", "/ui/contracts/sepsis-early-warning/rooms"]
+BEGINNINGS = ["/ui", "/ui/start", "/ui/contracts/sepsis-early-warning"]
 # Pages of the same kind that differ: requests of several actions, and contracts in each state.
-VARIETY = {"/ui/proposals/*": 4, "/ui/contracts/*": 3}
+VARIETY = {"/ui/proposals/*": 4, "/ui/contracts/*": 4, "/ui/contracts/*/data": 2}
 MAX_BYTES = 150_000
 # Agent and node work at the same time, so that such a page takes less than 100 ms on two idle processors.
 MAX_SECONDS = 0.15
@@ -114,6 +114,7 @@ def crawl(consortium: Consortium, browser: Browser, visit: Callable[[Page, str],
         new = [link for link in dict.fromkeys(links) if link.startswith("/ui") and link not in seen]
         waiting += new
         seen.update(new)
+    assert all(kinds[f"/ui/contracts/*/{tab}"] for tab in ("data", "analyses", "results", "agreement"))
     print(f"{kinds.total()} pages: {', '.join(sorted(kinds))}")
     assert not found, "\n".join(["", *found])
 

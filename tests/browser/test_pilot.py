@@ -12,7 +12,8 @@ import pytest
 from playwright.sync_api import Browser, Locator, Page, expect
 
 from harness import binary, cgs, scratch, user_interface
-from looks import faults
+from looks import faults, internal_names
+from navigation import open_tab
 from onboarding import approve, join, make_key, stop_services
 from ports import free_port
 
@@ -83,7 +84,7 @@ def expect_progress(page: Page, text: str) -> None:
     """Opens the contract's page, and checks its checklist."""
     page.get_by_role("link", name="Contracts").click()
     page.get_by_role("link", name="pilot").click()
-    expect(page.get_by_role("region", name="Progress")).to_contain_text(text)
+    expect(page.get_by_role("region", name="Your tasks")).to_contain_text(text)
 
 
 def found_service(pilot: Pilot) -> None:
@@ -118,6 +119,11 @@ def admit_partner(pilot: Pilot) -> None:
     ada.get_by_label("Drop your invitation file here").set_input_files(invitation)
     expect(ada.get_by_role("region", name="Compare by telephone")).to_contain_text(fingerprint)
     expect(ada.get_by_role("region", name="Compare by telephone")).to_contain_text(code)
+    expect(ada.get_by_role("heading", level=2).first).to_have_text("Compare by telephone")
+    checks = ada.get_by_role("region", name="What was checked")
+    expect(checks.get_by_text("No protection.")).to_be_visible()
+    expect(checks.locator(".ok:visible")).to_have_count(0)
+    expect(checks.locator("details :is(.unsure, .no)")).to_have_count(0)
     ada.get_by_role("link", name="Choose another file").click()
     ada.wait_for_load_state()
     join(ada, "ada", invitation)
@@ -130,10 +136,12 @@ def agree_on_contract(pilot: Pilot) -> None:
     pilot.provider("contract", "create", "pilot", "--file", text, *terms)
     follow_inbox(ada, "Your turn in pilot: read the draft")
     expect(ada.get_by_role("heading", level=1)).not_to_contain_text("#")
+    expect(ada.get_by_role("region", name="The text").get_by_role("heading", name="Pilot", exact=True)).to_be_visible()
+    assert not internal_names(ada)
     pilot.provider("contract", "propose", "pilot", "--vote")
     expect_progress(pilot.helio, "Waiting for ada to read the proposal and vote.")
     approve(ada)
-    expect_progress(ada, "Your turn: propose an attestation policy.")
+    expect_progress(ada, "Propose an attestation policy")
     pilot.provider("room", "keygen", key)
     pilot.provider("policy", "propose", "pilot", "--trusted-host", f"{key}.pub", "--operator", "helio", "--vote")
     approve(ada)
@@ -150,10 +158,14 @@ def provide_data(pilot: Pilot) -> Path:
     form = ada.locator("form", has=ada.get_by_label("Data file"))
     form.get_by_label("Data file").set_input_files(rows)
     form.get_by_label("Data set name").fill("visits")
-    form.get_by_role("checkbox", name="trusted host of helio").check()
+    expect(ada.locator("input[type=file]:visible")).to_have_count(1)
+    form.get_by_role("group", name="trusted host of helio").get_by_role("radio", name="Yes").check()
+    form.get_by_text("More options").click()
+    form.get_by_role("checkbox", name="without this machine's countersignature").check()
     form.get_by_role("button", name="Sign: provide this data").click()
     expect(ada.get_by_role("main")).to_contain_text("You have provided visits")
     encrypted = pilot.download(ada.get_by_role("link", name="Download the encrypted file"))
+    assert "pilot" in (pilot.directory / "ada/ada/countersigning.json").read_text()
     assert b"cardiology" not in encrypted.read_bytes()
     expect_progress(ada, "Waiting for helio to start the clean room.")
     return encrypted
@@ -170,7 +182,7 @@ def run_workload(pilot: Pilot, encrypted: Path) -> None:
 def review_result(pilot: Pilot) -> None:
     ada = pilot.ada
     opened = pilot.directory / "released.txt"
-    expect_progress(ada, "Your turn: review the result.")
+    expect_progress(ada, "Review the result")
     ada.get_by_role("link", name="review the result").click()
     ada.wait_for_url(re.compile("/results/"))
     assert pilot.download(ada.get_by_role("button", name="Open count.txt")).read_text() == "2\n"
@@ -184,8 +196,9 @@ def review_result(pilot: Pilot) -> None:
 def withdraw_and_audit(pilot: Pilot) -> None:
     ada = pilot.ada
     ada.get_by_role("switch").click()
-    expect(ada.get_by_role("switch")).not_to_be_checked()
+    expect(ada.get_by_text("You have withdrawn consent")).to_be_visible()
     assert "Suspended by ada" in pilot.provider("status", "pilot")
+    open_tab(ada, "Agreement")
     ada.get_by_role("link", name="Audit report").click()
     ada.get_by_role("button", name="Generate the report").click()
     report = pilot.download(ada.get_by_role("link", name="Report", exact=True))

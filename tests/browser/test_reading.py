@@ -203,7 +203,7 @@ def test_purpose_survives_editing_and_its_change_is_marked(
     key = str(tmp_path / "data.key")
     consortium.cgs("ada-hospital", "data", "keygen", key)
     consortium.cgs("ada-hospital", "data", "grant", "for-jobs", "notes", "--key", key)
-    ada.goto("/ui/contracts/for-jobs")
+    ada.goto("/ui/contracts/for-jobs/data")
     expect(ada.get_by_role("region", name="Provided data")).to_contain_text("Ada Hospital/notes: file")
 
 
@@ -287,7 +287,7 @@ def test_a_draft_that_stays_keeps_its_comments(browser: Browser, consortium: Con
 def test_the_owner_of_data_stores_their_key(browser: Browser, consortium: Consortium) -> None:
     """Another value of the same name is not replaced unasked."""
     ada = arrive(browser, consortium, "ada-hospital")
-    ada.goto("/ui/contracts/sepsis-early-warning")
+    ada.goto("/ui/contracts/sepsis-early-warning/data")
 
     def store(key: bytes) -> None:
         ada.get_by_label(re.compile("^Name")).fill("falls")
@@ -295,10 +295,10 @@ def test_the_owner_of_data_stores_their_key(browser: Browser, consortium: Consor
         ada.get_by_label("Key file").set_input_files(file)  # type: ignore[arg-type]
         ada.get_by_role("button", name="Store key").click()
 
-    ada.get_by_text("Store a data key").click()
+    ada.get_by_text("other ways to add data").click()
     store(bytes(range(200, 232)))
     expect(ada.get_by_text("Your key falls has been stored.")).to_be_visible()
-    ada.get_by_text("Store a data key").click()
+    ada.get_by_text("other ways to add data").click()
     store(bytes(range(32)))
     expect(ada.get_by_role("alert")).to_contain_text("a different key with this name")
     ada.get_by_role("checkbox", name="Replace").check()
@@ -315,7 +315,7 @@ def test_a_deployment_is_proposed_with_its_policy(browser: Browser, consortium: 
     tokens = {"type": "add", "policyType": "jwt", "claims": {"oid": ["9d0c5f6e-1c8c-4f0e-8f0b-3a1d2e4c5b6a"]}}
 
     def choose(*files: tuple[str, str]) -> None:
-        helio.goto("/ui/contracts/sepsis-early-warning")
+        helio.goto("/ui/contracts/sepsis-early-warning/agreement")
         helio.get_by_text("Propose a deployment and its policy").click()
         chosen = [{"name": name, "mimeType": "application/json", "buffer": text.encode()} for name, text in files]
         helio.get_by_label("Template and policy").set_input_files(chosen)  # type: ignore[arg-type]
@@ -340,7 +340,7 @@ def test_an_accepted_contract_has_a_next_version(browser: Browser, consortium: C
     for party in ("ada-hospital", "birch"):
         consortium.cgs(party, "proposal", "vote", re.findall(r"[0-9a-f]{64}", made)[0], "--accept", "--unread")
     ada = arrive(browser, consortium, "ada-hospital")
-    ada.goto("/ui/contracts/sepsis-early-warning")
+    ada.goto("/ui/contracts/sepsis-early-warning/agreement")
     ada.get_by_role("link", name="Draft a new version").click()
     expect(ada.get_by_label("Contract to replace")).to_have_value("sepsis-early-warning")
     expect(ada.get_by_label("Last day")).to_have_value("2028-12-31")
@@ -407,7 +407,7 @@ def test_a_contract_names_its_annexes(browser: Browser, consortium: Consortium) 
     for party in ("ada-hospital", "birch"):
         consortium.cgs(party, "proposal", "vote", re.findall(r"[0-9a-f]{64}", made)[0], "--accept", "--unread")
     ada = arrive(browser, consortium, "ada-hospital")
-    ada.goto(f"/ui/contracts/{name}")
+    ada.goto(f"/ui/contracts/{name}/agreement")
     annex = ada.get_by_role("listitem").filter(has=ada.get_by_role("link", name="prices"))
     expect(annex).to_contain_text("agreed on")
     statement = ada.get_by_role("button", name="Download a signed statement")

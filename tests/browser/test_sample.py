@@ -2,56 +2,39 @@
 
 from __future__ import annotations
 
-import os
 import re
-import time
 from collections.abc import Iterator
 
 import pytest
 from playwright.sync_api import Browser, Locator, expect
 
-from harness import running, scratch, target
 from looks import faults
-from ports import free_port
+from navigation import open_tab
+from sample import ANSWER_SECONDS, README_OPTIONS, Sample, readme_query, sample
 
-# The libraries may have to be installed first, once for each machine.
-START_SECONDS = 180.0
-# An answer is released some seconds after its question was charged.
-ANSWER_SECONDS = 60.0
 # Opening the printed link counts as an action.
 MOST_ACTIONS = 6
 
 
-@pytest.fixture
-def first_link(monkeypatch: pytest.MonkeyPatch) -> Iterator[str]:
-    """Starts `cgs dev --answers`, and returns the link with which it tells the user to start."""
-    directory = scratch("sample")
-    log = directory / "dev.log"
-    # The environment of the packages has the query engine's libraries.
-    monkeypatch.setenv("PATH", f"{target() / 'packages/venv/bin'}:{os.environ['PATH']}")
-    with running(log, "dev", "--answers", "--dir", directory / "dev", "--port", str(free_port())) as process:
-        deadline = time.monotonic() + START_SECONDS
-        while process.poll() is None and time.monotonic() < deadline:
-            if found := re.search(r"Next: birch runs .* ada reviews .*\s+(http://\S+)\n", log.read_text()):
-                yield found[1]
-                return
-            time.sleep(0.1)
-        raise AssertionError(f"cgs dev --answers did not start:\n{log.read_text()}")
+@pytest.fixture(scope="module")
+def simulation() -> Iterator[Sample]:
+    with sample("sample") as simulation:
+        yield simulation
 
 
-def test_the_sample_is_answered_and_reviewed_in_six_actions(browser: Browser, first_link: str) -> None:
+def test_the_sample_is_answered_and_reviewed_in_six_actions(browser: Browser, simulation: Sample) -> None:
     """One person opens the link that `cgs dev --answers` prints, and then only follows what the pages say."""
     context = browser.new_context(viewport={"width": 1280, "height": 844})
     context.set_default_timeout(15_000)
     page = context.new_page()
     banner = page.get_by_role("complementary", name="Simulation")
-    actions = [first_link]
+    actions = [simulation.link]
 
     def press(what: Locator) -> None:
         actions.append(what.inner_text())
         what.click()
 
-    page.goto(first_link)
+    page.goto(simulation.link)
     expect(banner).to_contain_text("Next: birch runs the sample query, and then ada reviews the answer.")
     press(page.get_by_role("button", name="Sign: run this query"))
     expect(banner).to_contain_text("Next: ada reviews an answer.", timeout=ANSWER_SECONDS * 1000)
@@ -81,8 +64,13 @@ def test_the_sample_is_answered_and_reviewed_in_six_actions(browser: Browser, fi
 
     # The policy of a simulation is one remark, without an alarm or claims to decipher.
     page.get_by_role("link", name="sample", exact=True).click()
-    expect(page.get_by_text("This clean room is simulated")).to_be_visible()
-    page.get_by_text("Data keys, clean room activity and proof").click()
     expect(page.get_by_role("region", name="Clean room activity")).to_contain_text("it is ready for queries")
-    for text in ("did:x509", "Any program can run", '"ready"', "no keys released", "cgs deployment generate"):
-        assert text not in page.get_by_role("main").inner_text()
+    for tab in ("Results", "Overview", "Data", "Analyses", "Agreement"):
+        open_tab(page, tab)
+        for text in ("did:x509", "Any program can run", '"ready"', "no keys released", "cgs deployment generate"):
+            assert text not in page.get_by_role("main").inner_text()
+    expect(page.get_by_text("This clean room is simulated")).to_be_visible()
+
+
+def test_the_readme_query_is_accepted_for_the_sample_tables(simulation: Sample) -> None:
+    simulation.propose("readme", readme_query(), *README_OPTIONS)

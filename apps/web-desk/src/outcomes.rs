@@ -9,7 +9,7 @@ use supervisor::Mutex;
 use crate::{
     Result,
     config::read_list,
-    pending_approvals::{ApprovalRequest, form_page_path},
+    pending_approvals::ApprovalRequest,
     session::{AccountIdentifiers, Session, UserIdentity},
 };
 
@@ -59,7 +59,7 @@ impl ApprovalOutcome {
             asked_by: one.by.clone(),
             account: one.account().clone(),
             wants: one.action_summary(),
-            page: form_page_path(&one.form).to_owned(),
+            page: web_ui::form_page_path(&one.form),
             end,
             at: client::now(),
         }

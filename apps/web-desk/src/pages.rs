@@ -5,12 +5,12 @@ use std::sync::Arc;
 use askama::{Template, filters::Safe};
 use axum::response::{IntoResponse as _, Response};
 use http::StatusCode;
-use web_ui::{FormPermission, PortalUser, SigningIntent, render_in_layout};
+use web_ui::{FormPermission, PortalUser, SigningIntent, form_page_path, render_in_layout};
 
 use crate::{
     audit_log::AuditEntry,
     outcomes::ApprovalOutcome,
-    pending_approvals::{ApprovalRequest, Field, form_page_path, signed_object},
+    pending_approvals::{ApprovalRequest, Field, signed_object},
     provider::LogoutRequest,
     saved_forms::SavedForm,
 };
@@ -124,7 +124,7 @@ impl AuditLogRow {
                 (None, Some(act)) => Some(subject(act, entry.form.as_deref().unwrap_or_default()).to_owned()),
                 (None, None) => None,
             },
-            page: page.filter(|page| page.starts_with("/ui/")).map(str::to_owned),
+            page: page.filter(|page| page.starts_with("/ui/")),
             entry,
         }
     }
@@ -195,7 +195,7 @@ pub(crate) struct PendingApprovalPage<'a> {
 pub(crate) struct RestoredFormPage<'a> {
     form: &'a str,
     /// URL of the page that contained the form.
-    page: &'a str,
+    page: String,
     form_token: &'a str,
     may_save: bool,
     texts: Vec<&'a Field>,

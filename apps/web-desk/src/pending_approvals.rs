@@ -149,14 +149,6 @@ pub(crate) fn is_request_id(text: &str) -> bool {
     text.len() == 16 && text.bytes().all(|byte| byte.is_ascii_hexdigit())
 }
 
-/// Returns the path of the page that contains a form.
-pub(crate) fn form_page_path(form: &str) -> &str {
-    if form == "/ui/restart" {
-        return form;
-    }
-    form.rsplit_once('/').map_or("/ui", |(page, _)| page)
-}
-
 /// Returns a form field's value, or `None` if it is missing or empty.
 pub(crate) fn field<'a>(fields: &'a [Field], name: &str) -> Option<&'a str> {
     let found = fields.iter().find(|(field, _)| field == name);
@@ -450,7 +442,7 @@ mod tests {
             )
             .unwrap();
         assert_eq!(
-            (form_page_path(&one.form), one.field("seen")),
+            (web_ui::form_page_path(&one.form).as_str(), one.field("seen")),
             ("/ui/proposals/1", Some("ab"))
         );
         let with_reason = ApprovalRequest {

@@ -14,14 +14,14 @@ use futures_util::stream;
 use http::{Method, Request, StatusCode, Uri, header};
 use tokio::sync::mpsc;
 use tower::ServiceExt as _;
-use web_ui::{ApprovalStage, ApprovalView, FormPermission, PendingApproval, PortalUser};
+use web_ui::{ApprovalStage, ApprovalView, FormPermission, PendingApproval, PortalUser, form_page_path};
 
 use crate::{
     audit_log::{AuditEntry, AuditEvent, write_csv, write_lines},
     authorization::{FormAuthorization, PROPOSE_FORM_PATH, SigningProgress},
     config::supports_dual_approval,
     pages::{AuditLogPage, ProblemPage, ROWS_PER_PAGE, RestoredFormPage, internal_error_page, render_page},
-    pending_approvals::{APPROVALS_PATH, Field, Fields, FormSummary, field, form_page_path},
+    pending_approvals::{APPROVALS_PATH, Field, Fields, FormSummary, field},
     roles::{Roles, is_signature},
     saved_forms::SAVED_FORM_PATH,
     session::Session,
@@ -150,7 +150,7 @@ impl<'a> UserContext<'a> {
                 },
                 words: format!("{who} to {}", approval.action_summary()),
                 address: format!("{APPROVALS_PATH}/{}", approval.id),
-                page: form_page_path(&approval.form).to_owned(),
+                page: form_page_path(&approval.form),
                 since: approval.at,
             }
         });

@@ -222,6 +222,11 @@ pub(crate) fn checks(assessment: &Assessment) -> Vec<PropertyCheck> {
 }
 
 impl PropertyCheck {
+    /// Returns whether the check failed, could not be completed or raised a warning.
+    pub(crate) fn is_concern(&self) -> bool {
+        !matches!(self.class, "ok" | "")
+    }
+
     fn new(label: &'static str, level: Level, text: impl Into<String>) -> Self {
         let class = match level {
             Level::Good => "ok",

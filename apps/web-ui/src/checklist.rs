@@ -1,4 +1,4 @@
-//! The checklist on a contract's page, and the reminders that the inbox takes from it.
+//! A contract's tasks and steps, and the reminders that the inbox takes from it.
 
 use std::{
     sync::Arc,
@@ -9,54 +9,141 @@ use askama::{Template, filters::Safe};
 use client::TxId;
 use supervisor::Mutex;
 use workflows::{
+    TextKind,
     decisions::CarriedKind,
     tasks::{Agenda, Checklist, JobTask, Task, TaskAction},
 };
 
-use crate::{context::PartContext, error_page::Result, page::render, text::segment};
+use crate::{
+    context::PartContext,
+    contract_tabs::Tab,
+    error_page::Result,
+    page::render,
+    questions::catalog::{self, PendingAnalysis},
+    text::segment,
+    text_pages::TextPages as _,
+};
 
 /// A request that no clean room starts becomes a task without any transaction, so a cached agenda also expires.
 const MAX_AGENDA_AGE: Duration = Duration::from_secs(60);
 
+/// Maximum number of tasks listed for a contract. The inbox has the others.
+const MAX_TASKS: usize = 3;
+
 #[derive(Template)]
 #[template(path = "contracts/checklist.html")]
 struct ChecklistSection<'a> {
-    checklist: Checklist,
-    me: &'a str,
+    checklist: &'a Checklist,
+    /// The member's own tasks, with those that others wait for first.
+    own: Vec<TaskRow>,
+    /// The first task of another member.
+    awaited: Option<&'a Task>,
+    is_panel: bool,
 }
 
-/// Renders a contract's checklist. The page also holds the consent switch, so it must load even if this section cannot.
+struct TaskRow {
+    text: String,
+    address: String,
+    command: Option<&'static str>,
+}
+
+impl ChecklistSection<'_> {
+    fn done_steps(&self) -> usize {
+        self.checklist.steps.iter().filter(|step| step.is_done).count()
+    }
+}
+
+/// Renders a contract's tasks as a panel of the Overview tab.
+pub(crate) async fn panel(context: &PartContext, contract: &str) -> Result<Safe<String>> {
+    html(context, contract, true).await
+}
+
+/// Renders the tasks of a contract that is not accepted yet, as a section below its text.
 pub(crate) async fn section(context: &PartContext, contract: &str) -> Result<Safe<String>> {
+    html(context, contract, false).await
+}
+
+/// The page can also hold the consent switch, so it must load even if the tasks cannot.
+async fn html(context: &PartContext, contract: &str, is_panel: bool) -> Result<Safe<String>> {
     let me = context.session.member_id().unwrap_or_default();
-    match Checklist::read(context.service(), contract, &context.members, &context.names).await {
-        Ok(checklist) => Ok(Safe(render(&ChecklistSection { checklist, me })?)),
+    let checklist = match Checklist::read(context.service(), contract, &context.members, &context.names).await {
+        Ok(checklist) => checklist,
         Err(why) => {
             tracing::warn!(%why, "failed to read a contract's checklist");
-            Ok(Safe(String::new()))
+            return Ok(Safe(String::new()));
         }
-    }
+    };
+    let (mut own, others): (Vec<&Task>, Vec<&Task>) = checklist.tasks.iter().partition(|task| task.is_for(me));
+    own.sort_by_key(|task| !task.awaits(me));
+    let has_approvals = own.iter().any(|task| matches!(task.action, TaskAction::Approve { .. }));
+    let analyses = match has_approvals {
+        true => catalog::open_analyses(context.service(), contract)
+            .await
+            .unwrap_or_default(),
+        false => Vec::new(),
+    };
+    Ok(Safe(render(&ChecklistSection {
+        checklist: &checklist,
+        own: task_rows(&own, &analyses, contract),
+        awaited: others.first().copied(),
+        is_panel,
+    })?))
+}
+
+/// Describes the tasks. All reviews share one row, and an analysis is called by its title.
+fn task_rows(tasks: &[&Task], analyses: &[PendingAnalysis], contract: &str) -> Vec<TaskRow> {
+    let is_review = |task: &Task| matches!(task.action, TaskAction::Review { .. });
+    let (reviews, others): (Vec<&Task>, Vec<&Task>) = tasks.iter().partition(|task| is_review(task));
+    let row = |task: &&Task| {
+        let text = match &task.action {
+            TaskAction::Review { .. } if reviews.len() > 1 => format!("review {} results", reviews.len()),
+            TaskAction::Approve { document } => match analyses.iter().find(|open| open.document == *document) {
+                Some(open) => format!("decide on “{}”", open.analysis.title_or(document)),
+                None => task.action.instruction(),
+            },
+            action => action.instruction(),
+        };
+        let mut letters = text.chars();
+        TaskRow {
+            text: letters
+                .next()
+                .into_iter()
+                .flat_map(char::to_uppercase)
+                .chain(letters)
+                .collect(),
+            address: task_url(task, contract),
+            command: terminal_command(task),
+        }
+    };
+    reviews.first().into_iter().chain(&others).map(row).collect()
 }
 
 /// Returns the URL of the page on which a task is done.
 pub(crate) fn task_url(task: &Task, contract: &str) -> String {
-    let page = format!("/ui/contracts/{}", segment(contract));
+    let section = |tab: Tab, id: &str| format!("{}#{id}", tab.url(contract));
     match &task.action {
         TaskAction::Join { member } => format!("/ui/members/{}#invitation", segment(member)),
         TaskAction::Vote { proposal, .. } => format!("/ui/proposals/{}", segment(proposal)),
-        TaskAction::Review { result } => format!("{page}/results/{}", segment(result)),
-        TaskAction::ProposeText { .. } => page + "#text",
+        TaskAction::Review { result } => format!("{}/{}", Tab::Results.url(contract), segment(result)),
+        TaskAction::ProposeText { .. } => section(Tab::Overview, "text"),
+        TaskAction::Approve { document }
+        | TaskAction::RunCleanRoom {
+            jobs: Some(JobTask::Approve { document, .. }),
+            ..
+        } => TextKind::UserDocument.address(document),
         TaskAction::CarryOver {
             kind: CarriedKind::Job, ..
-        } => page + "#jobs",
-        TaskAction::CarryOver { .. } => page + "#tables",
-        TaskAction::Approve { .. } | TaskAction::Query { .. } => page + "#questions",
-        TaskAction::ProposePolicy => page + "#policy",
-        TaskAction::ProvideData { .. } | TaskAction::AllowTrustedHost { tables: false, .. } => page + "/data",
-        TaskAction::PublishTable { .. } | TaskAction::AllowTrustedHost { tables: true, .. } => page + "#tables",
-        TaskAction::RunCleanRoom { .. } if terminal_command(task).is_none() => page + "#jobs",
-        TaskAction::RunCleanRoom { .. } => page + "#progress",
+        }
+        | TaskAction::Query { .. } => Tab::Analyses.url(contract),
+        TaskAction::ProposePolicy => section(Tab::Agreement, "policy"),
+        TaskAction::CarryOver { .. }
+        | TaskAction::ProvideData { .. }
+        | TaskAction::PublishTable { .. }
+        | TaskAction::AllowTrustedHost { .. } => Tab::Data.url(contract),
+        TaskAction::RunCleanRoom { .. } if terminal_command(task).is_none() => Tab::Analyses.url(contract),
+        TaskAction::RunCleanRoom { .. } => section(Tab::Overview, "progress"),
         TaskAction::Upgrade { .. } => "/ui/risks".into(),
-        TaskAction::GiveConsent => page + "#consent",
+        TaskAction::GiveConsent => section(Tab::Agreement, "consent"),
     }
 }
 

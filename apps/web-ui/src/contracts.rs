@@ -1,15 +1,23 @@
-//! The contract list and the page for each contract.
+//! The contract list, and each contract's workspace, which has a module for each tab.
 
+mod agreement;
+mod analyses;
 mod annexes;
 mod contents;
+mod data;
 mod data_sets;
+mod deployment;
+mod header;
 mod in_force;
 mod index;
 mod keys;
-mod page;
+mod overview;
 mod print;
+mod results;
+mod secrets;
 mod software;
 mod spending;
+mod tabs;
 
 use std::borrow::Borrow;
 
@@ -24,6 +32,7 @@ use workflows::TextKind;
 use crate::{
     FormPermission,
     context::{MAX_CONCURRENT_FETCHES, PageContext},
+    contract_tabs::Tab,
     error_page::Result,
     page::{PageLayout, Section, page},
     proposals::member_names,
@@ -32,21 +41,26 @@ use crate::{
     text::{first_names, list, segment},
     text_pages::TextPages as _,
 };
+pub(crate) use agreement::signatures;
 use annexes::AnnexCache;
 use contents::ContractTextCache;
 use index::{ContractListCache, ListedContracts, list_contracts};
-pub(crate) use page::signatures;
 pub(crate) use print::stylesheet_url as print_style;
 
 pub(crate) fn routes() -> Routes {
     Routes::new()
         .page("/ui/contracts", show)
         .page("/ui/static/print.css", print::style)
-        .page("/ui/contracts/{id}", page::show)
-        .page("/ui/contracts/{id}/secrets", page::show_secrets)
+        .page("/ui/contracts/{id}", tabs::first)
+        .page("/ui/contracts/{id}/data", tabs::data)
+        .page("/ui/contracts/{id}/analyses", tabs::analyses)
+        .page("/ui/contracts/{id}/results", tabs::results)
+        .page("/ui/contracts/{id}/agreement", tabs::agreement)
+        .page("/ui/contracts/{id}/rooms", tabs::rooms)
+        .page("/ui/contracts/{id}/secrets", secrets::show)
         .form("/ui/contracts/{id}/secrets", FormPermission::Keys, keys::store)
-        .page("/ui/contracts/{id}/deployment", page::show_deployment)
-        .page("/ui/contracts/{id}/deployment/findings", page::deployment_fragment)
+        .page("/ui/contracts/{id}/deployment", deployment::show)
+        .page("/ui/contracts/{id}/deployment/findings", deployment::fragment)
         .with_extension(AnnexCache::default())
         .with_extension(ContractListCache::default())
         .with_extension(ContractTextCache::default())
@@ -266,7 +280,7 @@ async fn details(visit: &PageContext, id: &str, state: ContractState) -> client:
     details.parties = terms.known.parties.map(|parties| {
         let mut names: Vec<String> = parties.iter().map(|id| visit.names.of(id).to_owned()).collect();
         names.sort();
-        first_names(&names, &format!("{}#terms", TextKind::Contract.address(id)))
+        first_names(&names, &format!("{}#terms", Tab::Agreement.url(id)))
     });
     Ok(details)
 }

@@ -1,4 +1,4 @@
-//! The checkbox with which an owner allows a contract's trusted hosts to receive a key. A trusted host has no TEE, so
+//! The choice with which an owner allows a contract's trusted hosts to receive a key. A trusted host has no TEE, so
 //! the service withholds every key from it unless the key's owner has allowed it.
 
 use askama::filters::Safe;
@@ -11,14 +11,20 @@ use crate::{
     text::{escape, list},
 };
 
-/// Name of the checkbox. Its value is a digest of the operators that the form listed.
+/// Name of the field. The value that gives the permission is a digest of the operators that the form listed.
 pub(crate) const FIELD: &str = "allow-trusted-host";
+
+/// The value with which an owner refuses the permission explicitly.
+pub(crate) const REFUSED: &str = "no";
+
+const CHOICE_NEEDED: &str = "This contract admits only trusted hosts. Choose whether their operators may read the data, \
+     and try again.";
 
 const OPERATORS_CHANGED: &str = "The contract's trusted hosts have changed since you loaded the form. Check which \
      operators it lists now, and try again.";
 
 const PERMISSION_NEEDED: &str = "This contract admits only trusted hosts, so no clean room could read the data. If you \
-     accept that their operators can read it, tick the box and try again.";
+     accept that their operators can read it, choose Yes and try again.";
 
 /// The trusted hosts that a contract's policy admits, and whether the owner allows them to receive a key.
 #[derive(Debug, Clone, Default)]
@@ -28,6 +34,8 @@ pub(crate) struct HostPermission {
     /// Whether the contract admits no other clean room.
     is_needed: bool,
     pub(crate) is_allowed: bool,
+    /// Whether the owner has answered No.
+    is_refused: bool,
 }
 
 impl HostPermission {
@@ -65,6 +73,7 @@ impl HostPermission {
             operators,
             is_needed,
             is_allowed: false,
+            is_refused: false,
         }
     }
 
@@ -90,13 +99,26 @@ impl HostPermission {
         Ok(())
     }
 
-    /// Applies the submitted value of the checkbox, which is empty if the box was not ticked.
+    /// Like [`Self::choose`], for a new table, where an overlooked question would leave the data unusable.
+    ///
+    /// # Errors
+    /// Also returns an explanation if the contract admits only trusted hosts, and the owner has not answered.
+    pub(crate) fn choose_explicitly(&mut self, submitted: &str) -> Result<(), &'static str> {
+        self.choose(submitted)?;
+        if self.is_needed && submitted.is_empty() {
+            return Err(CHOICE_NEEDED);
+        }
+        Ok(())
+    }
+
+    /// Applies the submitted value, which is empty if nothing was selected.
     ///
     /// # Errors
     /// Returns an explanation, and does not give the permission, if the form listed other operators.
     pub(crate) fn choose(&mut self, submitted: &str) -> Result<(), &'static str> {
         self.is_allowed = self.is_offered() && submitted == self.digest();
-        if self.is_allowed || submitted.is_empty() {
+        self.is_refused = submitted == REFUSED;
+        if self.is_allowed || self.is_refused || submitted.is_empty() {
             Ok(())
         } else {
             Err(OPERATORS_CHANGED)
@@ -127,20 +149,47 @@ impl HostPermission {
         )
     }
 
-    /// Renders the checkbox, or nothing if the contract admits no trusted host.
-    pub(crate) fn checkbox(&self) -> Safe<String> {
+    /// Renders the choice: nothing if the contract admits no trusted host, Yes and No if it admits only trusted hosts,
+    /// and otherwise a checkbox.
+    pub(crate) fn fields(&self) -> Safe<String> {
+        self.render("")
+    }
+
+    /// Like [`Self::fields`], but the browser demands a Yes or No. A form with a live preview cannot use this, because
+    /// an invalid form is not previewed.
+    pub(crate) fn required_fields(&self) -> Safe<String> {
+        self.render(" required")
+    }
+
+    fn render(&self, required: &str) -> Safe<String> {
         if !self.is_offered() {
             return Safe(String::new());
         }
-        Safe(format!(
-            "<p class=\"whole\"><label><input type=\"checkbox\" name=\"{FIELD}\" value=\"{}\"{}> Allow clean rooms on \
-             the trusted host of <bdi>{}</bdi> to receive the key. <b class=\"unsure\">{}</b> This also applies to \
-             trusted hosts that the parties admit later.</label></p>",
+        let checked = |is_checked| if is_checked { " checked" } else { "" };
+        let yes = format!(
+            "name=\"{FIELD}\" value=\"{}\"{}",
             self.digest(),
-            if self.is_allowed { " checked" } else { "" },
-            escape(&self.operators()),
+            checked(self.is_allowed)
+        );
+        let host = format!("the trusted host of <bdi>{}</bdi>", escape(&self.operators()));
+        let risk = format!(
+            "<b class=\"unsure\">{}</b> This also applies to trusted hosts that the parties admit later.",
             escape(&self.warning())
-        ))
+        );
+        Safe(if self.is_needed {
+            format!(
+                "<fieldset class=\"whole choice\"><legend>May clean rooms on {host} receive the key?</legend>\
+                 <label><input type=\"radio\" {yes}{required}> Yes. {risk}</label>\
+                 <label><input type=\"radio\" name=\"{FIELD}\" value=\"{REFUSED}\"{}> No. The contract admits no other \
+                 clean room, so nothing can use the data.</label></fieldset>",
+                checked(self.is_refused)
+            )
+        } else {
+            format!(
+                "<p class=\"whole\"><label><input type=\"checkbox\" {yes}> Allow clean rooms on {host} to receive the \
+                 key. {risk}</label></p>"
+            )
+        })
     }
 }
 
@@ -153,23 +202,40 @@ pub(crate) mod tests {
             operators: vec![(operator.into(), "ab".repeat(32))],
             is_needed: false,
             is_allowed: false,
+            is_refused: false,
         }
     }
 
     #[test]
     fn checkbox_is_unticked_and_states_operator_and_risk() {
-        let html = trusted_host_of("Uni <Lab>").checkbox().0;
+        let html = trusted_host_of("Uni <Lab>").fields().0;
         assert!(html.contains("<bdi>Uni &#60;Lab&#62;</bdi>"), "{html}");
         assert!(html.contains("No hardware protects the data"), "{html}");
         assert!(!html.contains("checked") && !html.contains("<Lab>"), "{html}");
-        assert_eq!(HostPermission::default().checkbox().0, "");
+        assert_eq!(HostPermission::default().fields().0, "");
+    }
+
+    #[test]
+    fn contract_with_only_trusted_hosts_needs_yes_or_no() {
+        let mut host = HostPermission {
+            is_needed: true,
+            ..trusted_host_of("Uni Lab")
+        };
+        let html = host.required_fields().0;
+        assert_eq!(html.matches("type=\"radio\"").count(), 2);
+        assert!(html.contains(" required") && !html.contains("checked"), "{html}");
+        assert_eq!(host.choose_explicitly(""), Err(CHOICE_NEEDED));
+        assert_eq!((host.choose_explicitly(REFUSED), host.is_allowed), (Ok(()), false));
+        assert_eq!(host.choose_for_upload(REFUSED), Err(PERMISSION_NEEDED));
+        let yes = host.digest();
+        assert_eq!((host.choose_explicitly(&yes), host.is_allowed), (Ok(()), true));
     }
 
     #[test]
     fn permission_applies_only_to_the_operators_that_the_form_listed() {
         let mut host = trusted_host_of("Uni Lab");
         let ticked = host.digest();
-        assert!(host.checkbox().0.contains(&ticked));
+        assert!(host.fields().0.contains(&ticked));
         assert_eq!((host.choose(&ticked), host.is_allowed), (Ok(()), true));
         assert_eq!((host.choose(""), host.is_allowed), (Ok(()), false));
         for mut changed in [trusted_host_of("Birch"), HostPermission::default()] {

@@ -16,7 +16,11 @@ pub(crate) mod urls;
 
 use askama::{Template, filters::Safe};
 use client::TermsStatus;
-use workflows::jobs::{Catalogue, JobSummary, JobVersion, VersionState};
+use workflows::{
+    CurrentText,
+    jobs::{Catalogue, JobSummary, JobVersion, VersionState},
+    purpose::Purpose,
+};
 
 use crate::{
     FormPermission,
@@ -76,7 +80,12 @@ struct JobsSection<'a> {
 ///
 /// # Errors
 /// Fails if a request to the service fails.
-pub(crate) async fn section(visit: &PageContext, contract: &str, status: Option<&TermsStatus>) -> Result<Safe<String>> {
+pub(crate) async fn section(
+    visit: &PageContext,
+    now: &CurrentText,
+    status: Option<&TermsStatus>,
+) -> Result<Safe<String>> {
+    let contract = now.id.as_str();
     // The service refuses jobs in a contract without result terms, so such a contract needs no further requests.
     let Some(status) = status.filter(|status| workflows::terms::in_force(status).results.is_some()) else {
         return Ok(Safe(String::new()));
@@ -85,7 +94,10 @@ pub(crate) async fn section(visit: &PageContext, contract: &str, status: Option<
     let jobs = Catalogue::read(visit.service(), contract).await?.jobs().await?;
     let can_propose = can_propose(visit, status);
     // Jobs are outside the privacy guarantee, so a contract for private queries does not suggest them.
-    if jobs.is_empty() && (!can_propose || !status.budgets.is_empty()) {
+    let is_for_jobs = now
+        .purpose
+        .map_or(status.budgets.is_empty(), |purpose| purpose == Purpose::Jobs);
+    if jobs.is_empty() && !(can_propose && is_for_jobs) {
         return Ok(Safe(String::new()));
     }
     let runs = match jobs.is_empty() {
@@ -101,6 +113,20 @@ pub(crate) async fn section(visit: &PageContext, contract: &str, status: Option<
             .then(|| view.part_url("output-key")),
         form_token: visit.site.form_token(),
     })?))
+}
+
+/// Returns the name, URL and number of remaining runs of each approved job.
+///
+/// # Errors
+/// Fails if a request to the service fails.
+pub(crate) async fn runs_left(visit: &PageContext, contract: &str) -> Result<Vec<(String, String, u64)>> {
+    let jobs = Catalogue::read(visit.service(), contract).await?.jobs().await?;
+    let approved = jobs.iter().filter_map(|job| job.approved.as_ref());
+    let left = |version: &JobVersion| {
+        let address = urls::start(contract, &version.document.id);
+        (version.name.clone(), address, version.runs_left())
+    };
+    Ok(approved.map(left).collect())
 }
 
 fn current_versions(job: &JobSummary) -> impl Iterator<Item = &JobVersion> {

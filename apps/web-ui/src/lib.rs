@@ -25,7 +25,9 @@
 //! - Every string passes through one escaper (`text::Html`), which also reveals hidden characters and direction
 //!   changes.
 //! - Document layout (`document_view`) never adds, moves or omits a character, so the signed text is the displayed
-//!   text.
+//!   text. The only exception is the Markdown mark (`#`) before a line that is set as a heading.
+//! - Only a contract's Agreement tab shows its text, terms and policy. Consent is therefore given only there, and only
+//!   that tab tells a strict profile that the owner has seen them.
 //! - Other members see only an organisation's name. Authors are shown only for the member's own writes (`colleagues`).
 //! - A GET request never changes the service, although it may record locally which document version was displayed
 //!   (`read_marks`). A POST request must include the secret that the site embeds in its own forms.
@@ -43,6 +45,7 @@ mod checklist;
 mod clean_rooms;
 mod colleagues;
 mod context;
+mod contract_tabs;
 mod contracts;
 mod document_view;
 mod documents;
@@ -97,6 +100,7 @@ pub use toolkit::dry_run::{AnalysisDryRun, AnalysisDryRunError};
 
 pub use crate::auditor::{AuditReport, AuditVerdict, Auditor};
 pub use crate::colleagues::{AuthorLookup, AuthorNames};
+pub use crate::contract_tabs::form_page_path;
 pub use crate::founder::{FoundedService, Founder};
 pub use crate::page::render_in_layout;
 pub use crate::polling::stop_polling;

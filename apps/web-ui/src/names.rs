@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use client::{Member, Names};
+use crypto::Certificate;
 use unicode_security::{GeneralSecurityProfile as _, MixedScript as _, skeleton};
 
 /// Maximum length of a name that is shown without an ID prefix.
@@ -15,18 +16,19 @@ const MIN_ID_DIGITS: usize = 4;
 /// Returns the members' display names. Ambiguous names are followed by the start of the member's ID.
 pub(crate) fn display_names(members: &[Member]) -> Names {
     let with_ids = Names::new(members);
-    let looks: Vec<(&str, [String; 2])> = members
+    let written: BTreeMap<&str, String> = members
         .iter()
-        .filter_map(|member| Some((member.id.as_str(), skeletons(member.name()?))))
+        .filter_map(|member| Some((member.id.as_str(), written_name(member)?)))
         .collect();
+    let looks: Vec<(&str, [String; 2])> = written.iter().map(|(id, name)| (*id, skeletons(name))).collect();
     let name = |member: &Member| {
         let others: Vec<&str> = looks
             .iter()
             .filter(|(id, _)| *id != member.id)
             .flat_map(|(_, looks)| looks.iter().map(String::as_str))
             .collect();
-        match member.name() {
-            Some(name) if is_unambiguous(name, &others) => name.to_owned(),
+        match written.get(member.id.as_str()) {
+            Some(name) if is_unambiguous(name, &others) => name.clone(),
             _ => {
                 let name = with_ids.of(&member.id);
                 let id = crate::text::short(&member.id);
@@ -40,6 +42,22 @@ pub(crate) fn display_names(members: &[Member]) -> Names {
     };
     let names: BTreeMap<String, String> = members.iter().map(|member| (member.id.clone(), name(member))).collect();
     Names::chosen(names)
+}
+
+/// Returns a member's name as its organisation writes it. A member that was admitted from a request file is registered
+/// under the file's name, such as `cedar-media`, which was derived from the name in its certificate.
+fn written_name(member: &Member) -> Option<String> {
+    let registered = member.name()?;
+    let is_file_name = crate::text::file_name(registered) == registered;
+    let certificate = is_file_name
+        .then(|| Certificate::from_pem(&member.certificate).ok())
+        .flatten();
+    let subject = certificate
+        .as_ref()
+        .and_then(|certificate| certificate.subject().strip_prefix("CN="));
+    // Any other name in the certificate is not the name that the members voted for.
+    let is_same = |name: &&str| crate::text::file_name(name) == registered && is_unambiguous(name, &[]);
+    Some(subject.filter(is_same).unwrap_or(registered).to_owned())
 }
 
 /// Returns the Unicode confusable skeletons of a name as written and in lower case. Look-alike letters have the same
@@ -118,6 +136,24 @@ mod tests {
             "ada",
         ];
         assert_eq!(displayed(&names), names);
+    }
+
+    #[test]
+    fn member_named_after_its_request_file_is_shown_as_its_certificate_spells_it() {
+        let shown = |registered: &str, common_name: &str| {
+            let key = crypto::SigningKey::generate(crypto::Curve::P384).unwrap();
+            let validity = crypto::issue::Validity { from: 0, days: 1 };
+            let certificate = crypto::issue::self_signed(&key, common_name, &[], validity).unwrap();
+            let member = json!({
+                "memberId": "ab", "certificate": certificate.to_pem(), "memberData": {"identifier": registered},
+                "recoveryRole": "", "status": "Active",
+            });
+            let names = display_names(&[serde_json::from_value(member).unwrap()]);
+            names.of("ab").to_owned()
+        };
+        assert_eq!(shown("cedar-media", "Cedar Media"), "Cedar Media");
+        assert_eq!(shown("cedar-media", "Ada Hospital"), "cedar-media");
+        assert_eq!(shown("cedar-media", "Cеdar Media"), "cedar-media");
     }
 
     #[test]

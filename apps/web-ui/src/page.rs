@@ -204,6 +204,7 @@ pub(crate) mod tests {
                 "{% if !self.is_ready()",
                 "{{ refusal.headline",
                 "Not proposed",
+                "Not provided",
             ];
             assert!(says_so.iter().any(|start| title.starts_with(start)), "{path}: {title}");
         }

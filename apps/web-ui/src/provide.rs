@@ -1,4 +1,4 @@
-//! The page on which a member provides a data set to a contract, refreshes it and removes it.
+//! The forms with which a member provides a data set to a contract, refreshes it and removes it.
 
 mod import;
 
@@ -7,7 +7,7 @@ use std::{io, sync::Arc};
 use askama::{Template, filters::Safe};
 use axum::{
     Extension,
-    extract::{Multipart, Path, Query, State},
+    extract::{Multipart, Path, State},
 };
 use client::{AccessWithdrawal, Service};
 use http::StatusCode;
@@ -16,34 +16,33 @@ use operations::data::{
     provide::{self, Content, CurrentData, Handling, ProvidedData, Removal, Request, Source, Wish},
     services::KeyChoices,
 };
-use serde::Deserialize;
 use toolkit::error::CliError;
 use workflows::{TextKind, jobs::StoppedJob, owner_store::ProfileStore, purpose::Purpose};
 
 use crate::{
     FormPermission,
     context::PageContext,
+    contract_tabs::Tab,
     error_page::{Refusal, Result, stop_if_blocked, user_message},
     file_download::download_file,
     form::{EmptyForm, Form},
     host_permission::HostPermission,
     owner::{AgentOwner, FAILED, to_client_error},
-    page::{PageLayout, Section, redirect_to},
+    page::{PageLayout, Section, page_with, redirect_to, render},
     risks::deposit_notice,
     routes::Routes,
     state::Site,
     text::segment,
     text_pages::TextPages as _,
     uploads::{MAX_UPLOAD_BYTES, PendingUpload, PendingUploads, disk_refusal},
-    user::{ApprovalPage, FormAction, approval_page, describe_signature},
+    user::{FormAction, FormSection, describe_signature},
 };
 
-const FOR_QUERIES: &str = "Queries can use this file only as a table. Add or replace it under Tables on the contract's \
-     page. To store the file as it is instead, tick the box below and choose the file again.";
+const FOR_QUERIES: &str = "Queries can use this file only as a table. Add or replace it on the contract's Data \
+     tab. To store the file as it is instead, tick the box below and choose the file again.";
 
 pub(crate) fn routes() -> Routes {
     Routes::new()
-        .page("/ui/contracts/{id}/data", show)
         .upload(
             "/ui/contracts/{id}/data",
             FormPermission::Keys,
@@ -71,87 +70,62 @@ pub(crate) fn routes() -> Routes {
 }
 
 #[derive(Template)]
-#[template(path = "contracts/data.html")]
-struct DataPage<'a> {
+#[template(path = "contracts/own_data.html")]
+struct OwnDataSection<'a> {
+    /// URL of the contract's page.
+    address: String,
+    form_token: &'a str,
+    /// Each data set, with the jobs that a refresh would stop.
+    data_sets: Vec<(ProvidedData, Vec<StoppedJob>)>,
+}
+
+/// Renders the data sets that the member has provided from this machine. `secrets` are the contract's secret IDs.
+///
+/// # Errors
+/// Fails if a request to the service fails, or the member's journal cannot be read.
+pub(crate) async fn own_data(visit: &PageContext, contract: &str, secrets: &[String]) -> Result<FormSection> {
+    let Some(me) = visit.session.member_id() else {
+        return Ok(FormSection::default());
+    };
+    let mut listed = Vec::new();
+    for data in data_sets(visit, contract).await? {
+        // A table for queries has its own page.
+        if data.table.is_none() && secrets.contains(&format!("{me}_{}", data.name)) {
+            let stopped = provide::pinned_jobs(contract, &data.name, visit.service()).await?;
+            listed.push((data, stopped));
+        }
+    }
+    let section = OwnDataSection {
+        address: TextKind::Contract.address(contract),
+        form_token: visit.site.form_token(),
+        data_sets: listed,
+    };
+    let remove = |(ProvidedData { name, .. }, _): &(ProvidedData, _)| {
+        let form = format!("{}/{name}/remove-data", page_url(contract));
+        FormAction::from_label(form, &format!("remove {name}"))
+    };
+    Ok(FormSection::new(
+        render(&section)?,
+        section.data_sets.iter().map(remove),
+    ))
+}
+
+#[derive(Template)]
+#[template(path = "contracts/not_provided.html")]
+struct NotProvidedPage<'a> {
     frame: PageLayout,
     contract: &'a str,
     /// URL of the contract's page.
     address: String,
-    /// Each data set, with the jobs that a refresh would stop.
-    data_sets: Vec<(ProvidedData, Vec<StoppedJob>)>,
     /// Whether the contract imports tables, unless the owner declines.
     has_purpose: bool,
-    /// The data set that has just been provided.
-    provided: Option<&'a str>,
     name: &'a str,
-    problem: Option<String>,
+    problem: String,
     /// Whether a secret that was stored in another way has the name.
     is_taken: bool,
     column_warnings: Vec<String>,
     risks: Safe<String>,
     host: HostPermission,
-}
-
-impl<'a> DataPage<'a> {
-    async fn read(visit: &PageContext, contract: &'a str, host: HostPermission) -> Result<Self> {
-        let secrets = visit.service().secrets(contract).await?;
-        let me = visit.session.member_id().unwrap_or_default();
-        let mut listed = Vec::new();
-        for data in data_sets(visit, contract).await? {
-            // A table for queries has its own page.
-            if data.table.is_none() && secrets.contains(&format!("{me}_{}", data.name)) {
-                let stopped = provide::pinned_jobs(contract, &data.name, visit.service()).await?;
-                listed.push((data, stopped));
-            }
-        }
-        Ok(Self {
-            frame: visit.frame(Section::Contracts),
-            contract,
-            address: TextKind::Contract.address(contract),
-            data_sets: listed,
-            has_purpose: Purpose::read(visit.service(), contract).await?.is_some(),
-            provided: None,
-            name: "",
-            problem: None,
-            is_taken: false,
-            column_warnings: Vec::new(),
-            risks: deposit_notice(visit, contract).await?,
-            host,
-        })
-    }
-}
-
-impl ApprovalPage for DataPage<'_> {
-    fn plain_headline(&self) -> String {
-        format!("Your data for {}", self.contract)
-    }
-
-    fn actions(&self) -> Vec<FormAction> {
-        let page = page_url(self.contract);
-        let remove = |(ProvidedData { name, .. }, _): &(ProvidedData, _)| {
-            FormAction::from_label(format!("{page}/{name}/remove-data"), &format!("remove {name}"))
-        };
-        self.data_sets
-            .iter()
-            .map(remove)
-            .chain([FormAction::from_label(page.clone(), "provide this data")])
-            .collect()
-    }
-}
-
-#[derive(Deserialize)]
-struct Notice {
-    provided: Option<String>,
-}
-
-async fn show(visit: PageContext, Path(contract): Path<String>, Query(notice): Query<Notice>) -> Result {
-    let host = HostPermission::read(visit.service(), &contract).await?;
-    let mut page = DataPage::read(&visit, &contract, host).await?;
-    page.provided = notice
-        .provided
-        .as_deref()
-        .filter(|name| page.data_sets.iter().any(|(data, _)| data.name == *name));
-    Ok(approval_page(StatusCode::OK, &page))
 }
 
 async fn receive(
@@ -205,14 +179,19 @@ async fn receive(
         },
         Err(why) => user_message(&to_client_error(why, FAILED).into()),
     };
-    let page = DataPage {
+    let page = NotProvidedPage {
+        frame: visit.frame(Section::Contracts),
+        contract: &contract,
+        address: TextKind::Contract.address(&contract),
+        has_purpose: Purpose::read(visit.service(), &contract).await?.is_some(),
         name: &file.data_name,
-        problem: Some(problem),
+        problem,
         is_taken,
         column_warnings,
-        ..DataPage::read(&visit, &contract, host).await?
+        risks: deposit_notice(&visit, &contract).await?,
+        host,
     };
-    Ok(approval_page(StatusCode::UNPROCESSABLE_ENTITY, &page))
+    Ok(page_with(StatusCode::UNPROCESSABLE_ENTITY, &page))
 }
 
 async fn check_columns(file: Arc<PendingUpload>) -> Result<Vec<String>> {
@@ -351,5 +330,5 @@ fn provided_url(current: &CurrentData) -> String {
 }
 
 fn page_url(contract: &str) -> String {
-    format!("{}/data", TextKind::Contract.address(contract))
+    Tab::Data.url(contract)
 }

@@ -53,7 +53,7 @@ pub use ask::prefilled_question_url;
 use budgets::Budgets;
 use catalog::{ApprovedAnalysis, PendingAnalysis};
 pub(crate) use inbox_items::{approval_news, sentences};
-pub(crate) use progress::{AnsweredQuestion, question_for_result};
+pub(crate) use progress::{AnsweredQuestion, question_for_result, result_titles};
 use progress::{QuestionRow, is_late};
 
 pub(crate) fn routes() -> Routes {
@@ -109,9 +109,9 @@ fn default_if_missing<T: Default>(answer: client::Result<T>) -> client::Result<T
     }
 }
 
-// The questions section of the contract page.
+// The questions section of the Analyses tab.
 
-/// Maximum number of questions shown on the contract page.
+/// Maximum number of questions shown on the Analyses tab.
 const MAX_ROWS: usize = 8;
 
 /// Number of questions on each page of the full list.
@@ -217,6 +217,25 @@ pub(crate) async fn section(visit: &PageContext, contract: &str) -> Result<Safe<
         ready,
     };
     Ok(Safe(render(&section)?))
+}
+
+/// Returns the title, URL and number of remaining answers of each approved analysis that charges a budget.
+///
+/// # Errors
+/// Fails if a request to the service fails.
+pub(crate) async fn answers_left(visit: &PageContext, contract: &str) -> Result<Vec<(String, String, u64)>> {
+    let approved = catalog::analyses(visit.service(), contract).await?;
+    if approved.is_empty() {
+        return Ok(Vec::new());
+    }
+    // The tables only determine how amounts are labelled.
+    let budgets = Budgets::load(visit, contract, &[]).await?;
+    let left = |approved: &ApprovedAnalysis| {
+        let title = approved.analysis.title_or(&approved.document).to_owned();
+        let left = budgets.answers_left(&approved.analysis)?;
+        Some((title, ask_url(contract, &approved.document), left))
+    };
+    Ok(approved.iter().filter_map(left).collect())
 }
 
 impl AnalysisRow {
@@ -358,7 +377,7 @@ impl QuestionListData {
         }
     }
 
-    /// Returns the rows for the contract page, with a heading and a link to the full list.
+    /// Returns the rows for the Analyses tab, with a heading and a link to the full list.
     fn recent_rows(&self, view: ContractContext<'_>) -> QuestionRows {
         let has_more = self.questions.next.is_some();
         QuestionRows {

@@ -9,7 +9,7 @@ use std::{borrow::Borrow, cmp::Reverse, collections::BTreeMap};
 
 use askama::{Template, filters::Safe};
 use axum::extract::{Path, Query};
-use client::{Change, ChangeKind, CleanRoomResult, ClientError, ResultState, ResultTerms, TermsStatus, TxId};
+use client::{Change, ChangeKind, CleanRoomResult, ClientError, ResultState, ResultTerms, TxId};
 use protocol::{
     Principal, PrincipalKind,
     terms::{TermsDocument, key},
@@ -19,22 +19,21 @@ use workflows::jobs::output::{ReaderGroup, describe_reason_readers};
 
 use crate::{
     FormPermission,
-    context::{ContractContext, PageContext, PartContext},
+    context::{ContractContext, PartContext},
     error_page::Result,
-    page::{PageLayout, Section, page, render},
+    page::render,
     polling::{self, PollQuery},
-    questions::catalog::has_tables,
+    questions::result_titles,
+    rich_text::RichText,
     routes::Routes,
     text::{first_names, segment},
 };
-use decide::{ReviewPanel, load_result};
 use open::MAX_FILE_BYTES;
 use run::RunDetails;
 
 pub(crate) fn routes() -> Routes {
     let one = "/ui/contracts/{id}/results/{result}";
     Routes::new()
-        .page("/ui/contracts/{id}/results", show_all)
         .page("/ui/contracts/{id}/results/live", poll_rows)
         .page(one, decide::show)
         .page(&format!("{one}/live"), decide::poll_decisions)
@@ -68,180 +67,91 @@ fn result_url(contract: &str, id: &str) -> String {
     format!("/ui/contracts/{}/results/{}", segment(contract), segment(id))
 }
 
-// A contract's results. The result awaiting the member's review is shown in full, and the others as live-updating rows.
+// Lists of a contract's results.
 
-const MAX_ROWS: usize = 10;
+/// Number of results on the Overview tab.
+const LATEST_ROWS: usize = 3;
 
 const ROWS_PER_PAGE: usize = 50;
 
 #[derive(Template)]
-#[template(path = "results/section.html")]
-struct ResultsSection {
-    /// The result that awaits the member's review.
-    awaiting: Option<(ResultView, Safe<String>)>,
-    rows: Safe<String>,
-}
-
-#[derive(Template)]
 #[template(path = "results/rows.html")]
-struct ResultRows<'a> {
-    rows: &'a [ResultView],
-    /// URL of the result list, which is also the base for each result's URL.
-    list: String,
-    /// The total number of results, if some are not shown.
-    all: Option<usize>,
-    /// Whether another result is shown in full above these rows.
-    has_other: bool,
-}
-
-#[derive(Template)]
-#[template(path = "results/all.html")]
-struct AllResultsPage<'a> {
-    frame: PageLayout,
-    contract: &'a str,
-    rows: &'a [ResultView],
+struct ResultRows {
+    /// Each result with its title.
+    rows: Vec<(RichText, ResultView)>,
+    /// URL of the Results tab, which is also the base for each result's URL.
     list: String,
     total: usize,
     /// The cursor of the page with older results.
     next: Option<String>,
+    is_brief: bool,
 }
 
-/// Renders the results section of a contract's page, or nothing if the contract's terms do not cover results.
+impl ResultRows {
+    async fn load(view: ContractContext<'_>, is_brief: bool, after: Option<&str>) -> Result<Self> {
+        let limit = if is_brief { LATEST_ROWS } else { ROWS_PER_PAGE };
+        let terms = result_terms(view).await?.unwrap_or_default();
+        let results = view.service().newest_results(view.contract, limit, after).await?;
+        let shown = dated_views(view, results.items, &terms).await?;
+        let ids: Vec<&str> = shown.iter().map(|shown| shown.result.id.as_str()).collect();
+        let mut titles = result_titles(view, &ids).await?;
+        let with_title = |shown: ResultView| {
+            let title = titles.remove(&shown.result.id);
+            (title.unwrap_or_else(|| RichText::from_name(&shown.name)), shown)
+        };
+        Ok(Self {
+            rows: shown.into_iter().map(with_title).collect(),
+            list: view.part_url("results"),
+            total: results.total,
+            next: results.next,
+            is_brief,
+        })
+    }
+}
+
+/// Renders the latest results as a live fragment, or returns `None` if the contract's terms do not cover results.
 ///
 /// # Errors
 /// Fails if a request to the service fails.
-pub(crate) async fn section(view: ContractContext<'_>) -> Result<Safe<String>> {
-    let Some(terms) = result_terms(view).await? else {
-        return Ok(Safe(String::new()));
-    };
-    let files = RecentFiles::load(view, &terms).await?;
-    if files.total == 0 && expects_answers(view).await? {
-        // Answers and job outputs are shown in the sections for questions and jobs instead.
-        return Ok(Safe(String::new()));
+pub(crate) async fn latest(view: ContractContext<'_>) -> Result<Option<Safe<String>>> {
+    if result_terms(view).await?.is_none() {
+        return Ok(None);
     }
-    let first = first_awaiting_review(view, &terms).await?;
-    let awaiting = match &first {
-        Some(id) => {
-            let shown = load_result(view, id).await?;
-            let html = ReviewPanel::new(view, &shown)?.html()?;
-            Some((shown, html))
-        }
-        None => None,
-    };
-    let files = files.without(first.as_deref());
-    let rows = polling::part(&poll_url(view, first.as_deref()), &files.rows(view))?;
-    Ok(Safe(render(&ResultsSection { awaiting, rows })?))
+    polling::part(&poll_url(view, true), &ResultRows::load(view, true, None).await?).map(Some)
 }
 
-/// Returns whether a contract reserves a budget for approved analyses, so that its clean room is the query engine.
-pub(crate) fn is_for_questions(status: &TermsStatus) -> bool {
-    let budgets = workflows::terms::in_force(status).budgets;
-    budgets.iter().any(|budget| budget.only_approved)
-}
-
-async fn expects_answers(view: ContractContext<'_>) -> client::Result<bool> {
-    let service = view.service();
-    Ok(is_for_questions(&service.contract_terms(view.contract).await?)
-        || has_tables(service, view.contract).await?
-        || service.newest_results(view.contract, 1, None).await?.total > 0)
-}
-
-/// Returns the ID of the most recently changed file that awaits the member's review. Answers are listed with their
-/// questions instead.
-async fn first_awaiting_review(view: ContractContext<'_>, terms: &ResultTerms) -> Result<Option<String>> {
-    let mut pending = view.service().pending_results(view.contract).await?;
-    pending.retain(|result| !result.has_content);
-    let mut pending = dated_views(view, pending, terms).await?.into_iter();
-    Ok(pending.find(|shown| shown.awaits_me).map(|shown| shown.result.id))
-}
-
-fn poll_url(view: ContractContext<'_>, but: Option<&str>) -> String {
-    view.part_url(&format!("results/live?but={}", segment(but.unwrap_or_default())))
-}
-
-/// The most recently changed results that are not answers to questions.
-#[derive(Default)]
-struct RecentFiles {
-    files: Vec<ResultView>,
-    total: usize,
-    /// Whether a result was removed because it is shown in full.
-    has_other: bool,
-}
-
-impl RecentFiles {
-    async fn load(view: ContractContext<'_>, terms: &ResultTerms) -> Result<Self> {
-        // Fetch one extra file, in case one of them is shown in full.
-        let page = view.service().newest_files(view.contract, MAX_ROWS + 1).await?;
-        Ok(Self {
-            files: dated_views(view, page.items, terms).await?,
-            total: page.total,
-            has_other: false,
-        })
+/// Renders one page of a contract's results, newest first. The first page is a live fragment.
+///
+/// # Errors
+/// Fails if a request to the service fails.
+pub(crate) async fn list(view: ContractContext<'_>, after: Option<&str>) -> Result<Safe<String>> {
+    let rows = ResultRows::load(view, false, after).await?;
+    match after {
+        Some(_) => Ok(Safe(render(&rows)?)),
+        None => polling::part(&poll_url(view, false), &rows),
     }
+}
 
-    fn without(mut self, shown_in_full: Option<&str>) -> Self {
-        if let Some(id) = shown_in_full {
-            self.files.retain(|shown| shown.result.id != id);
-            self.total = self.total.saturating_sub(1);
-            self.has_other = true;
-        }
-        self
-    }
-
-    fn rows(&self, view: ContractContext<'_>) -> ResultRows<'_> {
-        ResultRows {
-            rows: self.files.get(..MAX_ROWS).unwrap_or(&self.files),
-            list: view.part_url("results"),
-            all: Some(self.total).filter(|total| *total > MAX_ROWS),
-            has_other: self.has_other,
-        }
-    }
+fn poll_url(view: ContractContext<'_>, is_brief: bool) -> String {
+    view.part_url(&format!("results/live?brief={is_brief}"))
 }
 
 #[derive(Debug, Deserialize)]
-struct ExcludeQuery {
+struct RowsQuery {
     #[serde(default)]
-    but: String,
+    brief: bool,
 }
 
 /// Responds to a poll with the result rows if they have changed.
 async fn poll_rows(
     context: PartContext,
     Path(contract): Path<String>,
-    Query(ExcludeQuery { but }): Query<ExcludeQuery>,
+    Query(RowsQuery { brief }): Query<RowsQuery>,
     Query(known): Query<PollQuery>,
 ) -> Result {
     let view = ContractContext::new(&context, &contract);
-    let but = Some(but).filter(|but| !but.is_empty());
-    let files = match result_terms(view).await? {
-        Some(terms) => RecentFiles::load(view, &terms).await?,
-        None => RecentFiles::default(),
-    };
-    let files = files.without(but.as_deref());
-    polling::respond_to_poll(&poll_url(view, but.as_deref()), &known, &files.rows(view))
-}
-
-#[derive(Debug, Deserialize)]
-struct ResultsQuery {
-    /// The cursor from the previous page.
-    after: Option<String>,
-}
-
-/// Shows one page of a contract's results, newest first.
-async fn show_all(visit: PageContext, Path(contract): Path<String>, Query(query): Query<ResultsQuery>) -> Result {
-    let view = ContractContext::new(&visit, &contract);
-    let terms = result_terms(view).await?.unwrap_or_default();
-    let after = query.after.as_deref();
-    let results = visit.service().newest_results(&contract, ROWS_PER_PAGE, after).await?;
-    let rows = dated_views(view, results.items, &terms).await?;
-    Ok(page(&AllResultsPage {
-        frame: visit.frame(Section::Contracts),
-        contract: &contract,
-        rows: &rows,
-        list: view.part_url("results"),
-        total: results.total,
-        next: results.next,
-    }))
+    let rows = ResultRows::load(view, brief, None).await?;
+    polling::respond_to_poll(&poll_url(view, brief), &known, &rows)
 }
 
 /// Returns the part of the contract's terms that covers results, or `None` if there is no such part.

@@ -43,7 +43,7 @@ use crate::{
 use delivery::{Destination, FileStatus};
 use owner_view::{OwnerView, WaitingFile};
 use problem::Problem;
-pub(crate) use section::section;
+pub(crate) use section::{TableSections, sections};
 
 pub(crate) fn routes() -> Routes {
     Routes::new()

@@ -111,7 +111,8 @@ pub(crate) fn facts(
 /// known to be measured in epsilon.
 fn budgets(terms: &Terms, phrases: Vec<Phrase>, privacy_budgets: &[&str]) -> String {
     const KNOWN: &str = "This is a privacy budget, measured in epsilon (ε, differential privacy).";
-    const RHO: &str = "This is a privacy budget, measured in rho (zero-concentrated differential privacy).";
+    const RHO: &str = "<details class=\"exact\"><summary>Unit of this privacy budget</summary>The amounts are \
+         measured in rho (zero-concentrated differential privacy).</details>";
     const GENERAL: &str = "Workloads must charge a budget before they compute. Privacy budgets for tables are \
          measured in epsilon (ε, differential privacy), unless they specify a unit.";
     let is_rho = |budget: &Budget| budget.unit == Some(BudgetUnit::Rho);

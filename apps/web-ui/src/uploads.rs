@@ -141,7 +141,7 @@ impl Drop for RunningAttempt<'_> {
     }
 }
 
-/// The fields that precede the file in an upload form.
+/// The text fields of an upload form.
 #[derive(Default)]
 struct UploadFields {
     data_name: String,
@@ -270,7 +270,7 @@ impl PendingUploads {
             .find(|upload| upload.id == id && upload.is_for(contract, table));
         let found = found.ok_or_else(|| {
             let why = "Uploads are removed when you sign them, after two hours of inactivity, or when the web UI \
-                 restarts. Upload the file again from the contract page.";
+                 restarts. Upload the file again on the contract's Data tab.";
             Refusal::new(StatusCode::NOT_FOUND, "This upload is no longer available.", why)
         })?;
         *found.used.lock() = Instant::now();
@@ -339,7 +339,7 @@ impl PendingUploads {
                         stored,
                     });
                 }
-                None if files.is_empty() && field_name != "file" && !is_part => {
+                None if field_name != "file" && !is_part => {
                     fields.set(&field_name, field.text().await.map_err(|why| incomplete_upload(&why))?)?;
                 }
                 // Browsers also submit the file inputs in which nothing is chosen.

@@ -3,13 +3,13 @@
 use askama::filters::Safe;
 use axum::response::Response;
 use http::StatusCode;
-use web_ui::FormPermission;
+use web_ui::{FormPermission, form_page_path};
 
 use super::{UserContext, has_changed};
 use crate::{
     config::supports_dual_approval,
     pages::{ProblemPage, ResumeSigningPage, render_page},
-    pending_approvals::{Fields, field, form_page_path},
+    pending_approvals::{Fields, field},
     saved_forms::SavedForm,
     server::sign_in_url,
 };
@@ -32,7 +32,7 @@ impl UserContext<'_> {
             Some(to) => self.reauthentication_page(&to, "You can finish signing when you return."),
             // The form could not be saved, because it contains a key or is too large.
             None => self.reauthentication_page(
-                form_page_path(form),
+                &form_page_path(form),
                 "You will need to fill in the form again, because it could not be saved.",
             ),
         }
@@ -69,7 +69,7 @@ impl UserContext<'_> {
             intent: intent.filter(|_| is_same),
             is_readable: status == StatusCode::OK || status == StatusCode::NOT_FOUND,
             form: &written.form,
-            page: form_page_path(&written.form),
+            page: &form_page_path(&written.form),
             form_token: self.desk.pages().form_token(),
             fields: &written.fields,
             texts: web_ui::long_texts_of(&written.fields),

@@ -9,12 +9,13 @@ use serde::Deserialize;
 
 use crate::{
     context::{ContractContext, PartContext},
+    contract_tabs::Tab,
     error_page::{Refusal, Result},
     form::{Form, check_seen, seen},
     page::{redirect_to, render},
     polling::{self, PollQuery},
     state::Site,
-    user::{FormAction, FormSection},
+    user::{FormAction, FormSection, is_approval},
 };
 
 const NOT_ACCEPTED: &str = "ContractNotAccepted";
@@ -22,8 +23,17 @@ const WITHDRAWN: &str = "ContractDisabled";
 
 #[derive(Template)]
 #[template(path = "rooms/consent.html")]
-struct ConsentSection {
+struct SwitchSection {
     switch: Safe<String>,
+    is_panel: bool,
+}
+
+/// The member's consent switch. It is empty if the contract is not accepted.
+#[derive(Default)]
+pub(crate) struct ConsentSection {
+    pub(crate) form: FormSection,
+    /// The parties that have withdrawn consent, as HTML.
+    pub(crate) withdrawn: Vec<String>,
 }
 
 #[derive(Template)]
@@ -33,7 +43,8 @@ struct ConsentSwitch {
     action: String,
     form_token: String,
     /// Digest of the attestation policy and contract terms that the page shows. A request to grant consent must match
-    /// this digest, but a request to withdraw consent need not.
+    /// this digest, but a request to withdraw consent need not. It is empty on a page that shows neither, where the
+    /// switch can only withdraw consent.
     seen: String,
     /// The ledger position at which the page showed the consent switch as off. If consent is withdrawn after that
     /// position, this form can no longer grant it (D56).
@@ -52,18 +63,30 @@ struct ConsentSwitch {
     secret_names: Safe<String>,
 }
 
-/// Renders the consent section, and returns it with the parties that have withdrawn consent. Returns `None` if the
-/// contract is not accepted.
-pub(super) async fn section(view: ContractContext<'_>) -> Result<Option<(FormSection, Vec<String>)>> {
-    let Some(consent) = load(view).await? else {
-        return Ok(None);
+/// Renders the switch for the Overview tab, which links to the Agreement tab for giving consent again.
+pub(crate) async fn on_overview(view: ContractContext<'_>) -> Result<ConsentSection> {
+    let Some(mut consent) = load(view).await? else {
+        return Ok(ConsentSection::default());
     };
-    let consent = consent.with_current_precondition(view).await?;
-    let switch = polling::part(&consent.poll_url(view), &consent)?;
-    let section = FormSection::new(render(&ConsentSection { switch })?, consent.form_action());
-    let mut withdrawn: Vec<String> = consent.others.iter().map(|name| crate::text::name(name)).collect();
-    withdrawn.extend((consent.mine == Some(false)).then(|| "you".to_owned()));
-    Ok(Some((section, withdrawn)))
+    consent.seen.clear();
+    Ok(ConsentSection {
+        withdrawn: consent.withdrawn(),
+        form: consent.section(view).await?,
+    })
+}
+
+/// Renders the switch for the Agreement tab, if the member can give consent again or a second approver is reading.
+pub(crate) async fn beside_agreement(view: ContractContext<'_>) -> Result<ConsentSection> {
+    let Some(consent) = load(view).await? else {
+        return Ok(ConsentSection::default());
+    };
+    Ok(ConsentSection {
+        withdrawn: consent.withdrawn(),
+        form: match consent.mine == Some(false) || is_approval() {
+            true => consent.section(view).await?,
+            false => FormSection::default(),
+        },
+    })
 }
 
 /// The parameters with which the consent switch polls for changes. They identify the state that the surrounding
@@ -101,6 +124,22 @@ pub(super) async fn poll(
 }
 
 impl ConsentSwitch {
+    async fn section(self, view: ContractContext<'_>) -> Result<FormSection> {
+        let consent = self.with_current_precondition(view).await?;
+        let section = SwitchSection {
+            switch: polling::part(&consent.poll_url(view), &consent)?,
+            is_panel: consent.seen.is_empty(),
+        };
+        Ok(FormSection::new(render(&section)?, consent.form_action()))
+    }
+
+    fn withdrawn(&self) -> Vec<String> {
+        let others = self.others.iter().map(|name| crate::text::name(name));
+        others
+            .chain((self.mine == Some(false)).then(|| "you".to_owned()))
+            .collect()
+    }
+
     /// Describes what submitting the consent switch signs, or returns `None` if the member's consent is not needed.
     /// Only giving consent is bound to the digest of the displayed policy and terms, because consent can be withdrawn
     /// whatever the terms are.
@@ -126,7 +165,7 @@ impl ConsentSwitch {
     /// later withdrawal.
     async fn with_current_precondition(self, view: ContractContext<'_>) -> Result<Self> {
         let read_at = match self.mine {
-            Some(false) => Some(view.service().precondition(view.contract).await?),
+            Some(false) if !self.seen.is_empty() => Some(view.service().precondition(view.contract).await?),
             _ => None,
         };
         Ok(Self { read_at, ..self })

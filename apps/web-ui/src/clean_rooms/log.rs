@@ -54,7 +54,7 @@ struct EarlierRunsPage<'a> {
     more: Option<String>,
 }
 
-pub(super) async fn section(view: ContractContext<'_>) -> Result<Safe<String>> {
+pub(crate) async fn section(view: ContractContext<'_>) -> Result<Safe<String>> {
     let (runs, more) = load(view, None).await?;
     let (last, earlier) = runs.split_at(runs.len().min(1));
     let from = last.first().and_then(Run::first).unwrap_or_default();

@@ -5,6 +5,7 @@ use askama::{Template, filters::Safe};
 use axum::extract::{Path, State};
 use client::receipts;
 use http::StatusCode;
+use workflows::CurrentText;
 
 use crate::{
     context::ContractContext,
@@ -27,10 +28,9 @@ struct ProofSection {
     form_token: String,
 }
 
-pub(super) async fn section(view: ContractContext<'_>) -> Result<Safe<String>> {
-    let contract = view.service().contract(view.contract).await?;
+pub(crate) fn section(view: ContractContext<'_>, contract: &CurrentText) -> Result<Safe<String>> {
     let html = render(&ProofSection {
-        acceptance: contract.version,
+        acceptance: contract.version.clone(),
         audit: view.site.auditor().map(|_| view.part_url("audit")),
         statement: view.part_url("statement"),
         form_token: view.site.form_token().to_owned(),

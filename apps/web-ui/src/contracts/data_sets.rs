@@ -1,10 +1,10 @@
-//! The section of a contract's page that lists the parties' data sets and their columns.
+//! The section of the Data tab that lists the parties' data sets and their columns.
 
 use askama::{Template, filters::Safe};
 use client::{ContractState, Names};
 use workflows::{
     CurrentText,
-    data_sets::{DataSet, DataSets},
+    data_sets::{DataKind, DataSet, DataSets},
 };
 
 use crate::{context::PageContext, error_page::Result, page::render};
@@ -20,13 +20,13 @@ struct DataSetsSection<'a> {
     names: &'a Names,
 }
 
-/// Renders the section, which is empty unless the viewer is a party and there is data. The page also holds the consent
-/// switch, so it must load even if this section cannot.
+/// Renders the section, which is empty unless the viewer is a party and there is data. Tables for queries have their own
+/// section. The page also lets owners remove their data, so it must load even if this section cannot.
 pub(super) async fn section(visit: &PageContext, now: &CurrentText) -> Result<Safe<String>> {
     if now.state != ContractState::Accepted || visit.session.member_id().is_none() {
         return Ok(Safe(String::new()));
     }
-    let all = match Box::pin(DataSets::read(visit.service(), &now.id)).await {
+    let mut all = match Box::pin(DataSets::read(visit.service(), &now.id)).await {
         Ok(data) if data.replaced_by.is_none() => data.all,
         Err(why) if why.code() != Some(protocol::codes::NOT_PARTY) => {
             tracing::warn!(%why, "failed to list a contract's data sets");
@@ -34,6 +34,7 @@ pub(super) async fn section(visit: &PageContext, now: &CurrentText) -> Result<Sa
         }
         _ => Vec::new(),
     };
+    all.retain(|data| !matches!(data.kind, DataKind::QueryTable { .. }));
     Ok(Safe(render(&DataSetsSection {
         contract: &now.id,
         all: &all,
@@ -44,7 +45,6 @@ pub(super) async fn section(visit: &PageContext, now: &CurrentText) -> Result<Sa
 #[cfg(test)]
 mod tests {
     use protocol::imported_tables::SharedColumn;
-    use workflows::data_sets::DataKind;
 
     use super::*;
 

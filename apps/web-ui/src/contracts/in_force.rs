@@ -1,17 +1,21 @@
 //! The rules in force under an accepted contract, highlighting changes since the viewer last looked. Operators may be
 //! allowed to change some of them without the viewer's vote.
 
-use client::{ContractState, Service, Switch, TermsStatus};
+use askama::filters::Safe;
+use client::{ContractState, PolicyStatus, Service, Switch, TermsStatus};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use workflows::CurrentText;
 
+use super::deployment::AgreedImages;
 use crate::{
     context::PageContext,
     document_view,
     error_page::Result,
     proposals::change::{self, ChangeSection},
     read_marks::shown,
+    terms,
+    text::{escape, list},
 };
 
 /// The terms, attestation policy, images and outputs currently in force under a contract.
@@ -22,20 +26,14 @@ pub(super) struct RulesInForce {
     /// The deployment's container images.
     images: Vec<String>,
     /// Outputs that may leave the clean rooms in addition to results.
-    outputs: Vec<String>,
+    pub(super) outputs: Vec<String>,
 }
 
 /// Contract options that let data out of the clean rooms, as `(option, label)`.
 const OUTPUTS: [(&str, &str); 2] = [("logging", "logs"), ("telemetry", "telemetry")];
 
 /// Returns the outputs other than results, such as `logs`, that may leave an accepted contract's clean rooms.
-///
-/// # Errors
-/// Fails if a request to the service fails.
-pub(super) async fn outputs(service: &Service, now: &CurrentText) -> client::Result<Vec<String>> {
-    if now.state != ContractState::Accepted {
-        return Ok(Vec::new());
-    }
+async fn outputs(service: &Service, now: &CurrentText) -> client::Result<Vec<String>> {
     let [logging, telemetry] = OUTPUTS;
     let (logs, numbers) = tokio::join!(
         service.contract_option(&now.id, logging.0),
@@ -48,20 +46,45 @@ pub(super) async fn outputs(service: &Service, now: &CurrentText) -> client::Res
     Ok(enabled.map(|(_, words)| words.to_owned()).collect())
 }
 
-impl RulesInForce {
-    pub(super) fn new(
-        status: Option<&TermsStatus>,
-        policy: &Map<String, Value>,
-        images: &[String],
-        outputs: &[String],
-    ) -> Self {
-        let terms = status.and_then(|status| serde_json::to_value(status.terms.as_ref()?).ok());
-        Self {
-            terms: terms.unwrap_or_else(|| Map::new().into()),
-            policy: policy.clone(),
-            images: images.to_vec(),
-            outputs: outputs.to_vec(),
+/// Says why an accepted contract's clean rooms receive nothing. `withdrawn` are the names, as HTML, of the parties that
+/// have withdrawn consent.
+pub(super) fn obstacle(status: Option<&TermsStatus>, withdrawn: &[String]) -> Option<Safe<String>> {
+    let Some((status, reason)) = status.and_then(|status| Some((status, status.reason.as_ref()?))) else {
+        return (!withdrawn.is_empty()).then(|| Safe(format!("Suspended by {}.", list(withdrawn))));
+    };
+    Some(Safe(match &status.replaced_by {
+        Some(later) => format!(
+            "{} has replaced this contract, so clean rooms no longer receive anything under it.",
+            terms::link_to(later)
+        ),
+        None if reason.code == "ContractEnded" => {
+            "This contract has expired, so its clean rooms no longer receive keys.".to_owned()
         }
+        None => format!("Clean rooms are currently blocked: {}", escape(&reason.message)),
+    }))
+}
+
+impl RulesInForce {
+    /// Returns the rules with the deployment, or `None` if the contract is not accepted.
+    pub(super) async fn read(
+        service: &Service,
+        now: &CurrentText,
+        status: Option<&TermsStatus>,
+        policy: &PolicyStatus,
+    ) -> client::Result<Option<(Self, AgreedImages)>> {
+        if now.state != ContractState::Accepted {
+            return Ok(None);
+        }
+        let (deployment, outputs) = tokio::try_join!(service.deployment_spec(&now.id), outputs(service, now))?;
+        let deployment = AgreedImages::from_deployment(deployment);
+        let terms = status.and_then(|status| serde_json::to_value(status.terms.as_ref()?).ok());
+        let rules = Self {
+            terms: terms.unwrap_or_else(|| Map::new().into()),
+            policy: policy.present.claims.clone(),
+            images: deployment.images.clone(),
+            outputs,
+        };
+        Ok(Some((rules, deployment)))
     }
 
     /// Returns page sections that describe what changed since the viewer last looked, and records the current state as

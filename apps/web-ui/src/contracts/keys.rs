@@ -27,11 +27,11 @@ use crate::{
 };
 
 const ROWS: &str = "This looks like the rows of a table, not a key. The service would store them permanently, and a \
-    recovery quorum could read them. Use Provide data on the contract's page instead. If you do mean to store these \
+    recovery quorum could read them. Provide the file on the Data tab instead. If you do mean to store these \
     rows, choose them again and tick the box to confirm.";
 
 const UNPINNED: &str = "A key alone does not identify a file, so the host could supply an outdated file, and jobs cannot \
-    read the data. Use Provide data on the contract's page instead. To store the key anyway, choose it again and tick \
+    read the data. Provide the file on the Data tab instead. To store the key anyway, choose it again and tick \
     the box.";
 
 /// The key upload form, shown again with a validation error.
@@ -138,7 +138,7 @@ pub(super) async fn store(visit: PageContext, Path(id): Path<String>, form: Mult
         .signed(|service| async move { service.put_secret_with(&contract, &stored, &value, options).await });
     match sent.await {
         Ok(_) => {
-            let back = format!("{}?stored={}#secrets", TextKind::Contract.address(&id), segment(&name));
+            let back = format!("{}/data?stored={}", TextKind::Contract.address(&id), segment(&name));
             Ok(redirect_to(&back))
         }
         Err(why) if why.code().as_deref() == Some("SecretExists") => again(

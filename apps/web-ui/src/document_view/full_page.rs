@@ -324,7 +324,11 @@ pub(crate) fn headings(text: &str, page: &str) -> Option<Safe<String>> {
                     .own_number()
                     .map(|number| format!("{number} "))
                     .unwrap_or_default();
-                Some((at, *level, number + first_line(clause.text)))
+                Some((
+                    at,
+                    *level,
+                    number + super::typeset::split_heading_mark(first_line(clause.text)).1,
+                ))
             }
             _ => None,
         })

@@ -1,5 +1,5 @@
 //! Lays out a clause: its heading, the hanging markers of its sub-clauses, and its tables. No character is added,
-//! removed or moved, so the user sees exactly the text that is signed.
+//! removed or moved, so the user sees exactly the text that is signed. Only a heading's Markdown mark is hidden.
 
 use text_diff::text_table;
 use text_diff::{Mark, Role, mark};
@@ -36,7 +36,7 @@ impl Typesetter {
         if let (Some(class), Some((first, below))) = (class, rest.split_first()) {
             let (heading, hangs) = match parse_hanging_item(first) {
                 Some(item) => (item.html, " item in0"),
-                None => ((*first).to_owned(), ""),
+                None => (hide_heading_mark(first), ""),
             };
             set += &format!(r#"<span class="{class}{hangs}" role="heading" aria-level="3">{heading}</span>"#);
             rest = below;
@@ -80,6 +80,22 @@ impl Typesetter {
                 1
             }
         }
+    }
+}
+
+/// Splits a heading into its Markdown mark, such as `## `, and its words.
+pub(super) fn split_heading_mark(line: &str) -> (&str, &str) {
+    let words = line.trim_start_matches('#').strip_prefix(' ');
+    let length = words
+        .filter(|_| line.starts_with('#'))
+        .map_or(0, |words| line.len() - words.len());
+    line.split_at(length)
+}
+
+fn hide_heading_mark(html: &str) -> String {
+    match split_heading_mark(html) {
+        ("", words) => words.to_owned(),
+        (mark, words) => format!("<span hidden>{mark}</span>{words}"),
     }
 }
 

@@ -114,7 +114,10 @@ impl BudgetFields {
         let budget = self.budget()?;
         let described = describe(budget.total(), budget.unit.as_ref());
         Ok(match &described.risk {
-            Some(risk) => format!("All answers together use at most {described}. For example, {risk}."),
+            Some(risk) => format!(
+                "All answers together use at most {}. For example, {risk}.",
+                crate::text::without_rho(&described.to_string())
+            ),
             None => format!(
                 "All answers together use at most epsilon {described}. This budget stays in epsilon, because an \
                  existing budget keeps its unit."
@@ -218,7 +221,7 @@ mod tests {
     fn default_total_is_explained() {
         let meaning = BudgetFields::default().meaning().unwrap();
         assert!(
-            meaning.contains("rho 1 (epsilon 7.8") && meaning.contains("76%"),
+            meaning.contains("at most 1 (epsilon 7.8") && meaning.contains("76%"),
             "{meaning}"
         );
     }

@@ -27,7 +27,7 @@ use crate::{
     user::{describe_signature, has_permission},
 };
 
-/// Maximum number of runs shown on the page of a contract or job.
+/// Maximum number of runs shown on the Analyses tab and on a job's page.
 const MAX_ROWS: usize = 8;
 
 /// Number of runs on each page of the full list.
@@ -238,7 +238,8 @@ pub(super) struct RunsQuery {
 }
 
 impl RunRow {
-    fn new(context: &PartContext, run: &Run) -> Self {
+    /// `countersigners` are the members whose countersignature the contract waits for.
+    fn new(context: &PartContext, run: &Run, countersigners: &[String]) -> Self {
         let is_me = |id: &String| context.session.member_id() == Some(id);
         let state = match run.stage {
             _ if run.blocked.is_some() => r#"<b class="no">Blocked</b>"#.into(),
@@ -247,6 +248,9 @@ impl RunRow {
                 member_names(context, run.question.cancelled_by.as_slice()).0
             ),
             RunStage::Waiting => "Waiting for the runner".into(),
+            RunStage::Running if !countersigners.is_empty() => {
+                format!("Waiting for {} to countersign", member_names(context, countersigners).0)
+            }
             RunStage::Running => "Running".into(),
             RunStage::InReview if run.next_reviewers.iter().any(is_me) => "<b>Awaiting your review</b>".into(),
             RunStage::InReview => format!("Awaiting review by {}", member_names(context, &run.awaited).0),
@@ -302,6 +306,7 @@ pub(super) async fn show_all(
     let view = ContractContext::new(&visit, &contract);
     let job = query.job.as_deref();
     let runs = Run::list(visit.service(), &contract, job).await?;
+    let countersigners = awaited_countersigners(view, &runs).await;
     let shown = runs.iter().skip(query.skip).take(ROWS_PER_PAGE);
     let next = query.skip.saturating_add(ROWS_PER_PAGE);
     Ok(page(&AllRunsPage {
@@ -310,7 +315,7 @@ pub(super) async fn show_all(
         total: runs.len(),
         rows: RunRows {
             heading: None,
-            rows: shown.map(|run| RunRow::new(&visit, run)).collect(),
+            rows: shown.map(|run| RunRow::new(&visit, run, &countersigners)).collect(),
             more: (next < runs.len()).then(|| (list_url(view, "runs", job, next), "Older runs".into())),
         },
     }))
@@ -318,12 +323,29 @@ pub(super) async fn show_all(
 
 async fn recent_rows(view: ContractContext<'_>, job: Option<&str>) -> Result<RunRows> {
     let runs = Run::list(view.service(), view.contract, job).await?;
+    let countersigners = awaited_countersigners(view, &runs).await;
     let all = || (list_url(view, "runs", job, 0), format!("View all {} runs", runs.len()));
     Ok(RunRows {
         heading: Some("Recent runs"),
-        rows: runs.iter().take(MAX_ROWS).map(|run| RunRow::new(&view, run)).collect(),
+        rows: runs
+            .iter()
+            .take(MAX_ROWS)
+            .map(|run| RunRow::new(&view, run, &countersigners))
+            .collect(),
         more: (runs.len() > MAX_ROWS).then(all),
     })
+}
+
+/// Returns the members whose countersignature holds up the runs that have begun. It is only advice, so errors are ignored.
+async fn awaited_countersigners(view: ContractContext<'_>, runs: &[Run]) -> Vec<String> {
+    if !runs.iter().any(|run| run.stage == RunStage::Running) {
+        return Vec::new();
+    }
+    let chains = view.service().countersigners().await.unwrap_or_default();
+    let own = chains
+        .iter()
+        .filter(|chain| chain.contracts().any(|id| id == view.contract));
+    own.flat_map(|chain| chain.awaited().cloned()).collect()
 }
 
 fn list_url(view: ContractContext<'_>, list: &str, job: Option<&str>, skip: usize) -> String {

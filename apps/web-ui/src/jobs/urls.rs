@@ -5,7 +5,12 @@ use workflows::{
     jobs::{JobVersion, Run},
 };
 
-use crate::{text::segment, text_pages::TextPages as _};
+use crate::{contract_tabs::Tab, text::segment, text_pages::TextPages as _};
+
+/// Returns the URL of the tab that lists the contract's jobs.
+pub(crate) fn tab(contract: &str) -> String {
+    Tab::Analyses.url(contract)
+}
 
 pub(crate) fn contract(contract: &str) -> String {
     TextKind::Contract.address(contract)

@@ -10,6 +10,7 @@ use crate::routes::Routes;
 
 const CSS: &str = concat!(
     include_str!("../../static/style.css"),
+    include_str!("../../static/workspace.css"),
     include_str!("../../static/answer.css"),
     include_str!("../../static/editor.css")
 );
@@ -19,6 +20,7 @@ const HTMX: &str = include_str!("../../static/htmx.min.js");
 const DROP_JS: &str = concat!(
     include_str!("../../static/drop.js"),
     include_str!("../../static/polling.js"),
+    include_str!("../../static/tabs.js"),
     include_str!("../../static/editor.js")
 );
 

@@ -145,7 +145,7 @@ impl Budgets {
 impl Budget {
     fn new(status: BudgetStatus, privacy_budgets: &[&str]) -> Self {
         Self {
-            total: BudgetTotal::new(&status, privacy_budgets),
+            total: BudgetTotal::new(&status, privacy_budgets).without_rho(),
             left: Amount::from_record(status.left, status.exact_left.as_deref()),
             reserved: Amount::default(),
             spent: BTreeMap::new(),
@@ -258,11 +258,11 @@ mod tests {
         let data = json!({"analysis": {"language": "people_2", "text": "people in a", "amounts": {"visits": 20}}});
         assert_eq!(
             budgets.describe_charge(&Analysis::from_document(&data).unwrap()),
-            "rho 0.02 of the privacy budget “visits”, whose total is rho 1 (epsilon 7.8 at delta 10⁻⁶)"
+            "0.02 of the privacy budget “visits”, whose total is 1 (epsilon 7.8 at delta 10⁻⁶)"
         );
         let html = budgets.html().unwrap().0;
         assert!(
-            html.contains("<b>rho 0.98 left</b> of rho 1") && html.contains("right 76%"),
+            html.contains("<b>0.98 left</b> of 1 (epsilon 7.8") && html.contains("right 76%"),
             "{html}"
         );
     }

@@ -57,14 +57,6 @@ struct DocumentCache {
 /// service at a time.
 static DOCUMENT_CACHE: LazyLock<Mutex<DocumentCache>> = LazyLock::new(Mutex::default);
 
-/// Returns whether a contract has any tables.
-///
-/// # Errors
-/// Fails if a request to the service fails.
-pub(crate) async fn has_tables(service: &Service, contract: &str) -> client::Result<bool> {
-    Ok(!all_tables(service, contract).await?.is_empty())
-}
-
 /// Returns a contract's tables, sorted by name.
 ///
 /// # Errors
@@ -168,16 +160,16 @@ pub(super) async fn analyses(service: &Service, contract: &str) -> client::Resul
 }
 
 #[derive(Debug, Clone, PartialEq)]
-pub(super) struct PendingAnalysis {
+pub(crate) struct PendingAnalysis {
     /// ID of the analysis document.
-    pub(super) document: String,
-    pub(super) analysis: Analysis,
+    pub(crate) document: String,
+    pub(crate) analysis: Analysis,
     /// Whether the analysis has been proposed to its approvers, rather than being a draft.
-    pub(super) is_proposed: bool,
+    pub(crate) is_proposed: bool,
 }
 
 /// Returns the most recent plain-language analyses that have not been accepted yet.
-pub(super) async fn open_analyses(service: &Service, contract: &str) -> client::Result<Vec<PendingAnalysis>> {
+pub(crate) async fn open_analyses(service: &Service, contract: &str) -> client::Result<Vec<PendingAnalysis>> {
     let (written, accepted) = tokio::join!(
         service.changes(ChangeKind::UserDocuments),
         service.changes(ChangeKind::AcceptedUserDocuments)

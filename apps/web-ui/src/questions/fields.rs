@@ -158,7 +158,8 @@ impl PrivacyFields {
         // Always offer the current amount, so that the list shows what the analysis charges.
         let chosen = Amount::parse(&choices.value_or("amount", default_amount(language)));
         amounts.extend(chosen.filter(|chosen| !amounts.contains(chosen)));
-        let option = |amount: &Amount| SelectOption::new(amount.to_string(), amount_in_unit(*amount, language));
+        let label = |amount: &Amount| crate::text::without_rho(&amount_in_unit(*amount, language));
+        let option = |amount: &Amount| SelectOption::new(amount.to_string(), label(amount));
         let options: Vec<SelectOption> = amounts.iter().map(option).collect();
         let chosen = chosen.map(|amount| amount.to_string()).unwrap_or_default();
         let smallest = choices.value_or("smallest", DEFAULT_SMALLEST_GROUP);

@@ -77,7 +77,7 @@ pub(super) async fn show(
     let budgets = Budgets::load(&visit, &contract, &all).await?;
     let tables = AvailableTables::new(visit.service(), &contract, all).await?;
     let Some(first) = tables.all.first() else {
-        let why = "An analysis needs at least one table. Parties can add tables on the contract page.";
+        let why = "An analysis needs at least one table. Parties can add tables on the contract's Data tab.";
         return Err(Refusal::new(
             StatusCode::CONFLICT,
             "This contract has no tables yet.",

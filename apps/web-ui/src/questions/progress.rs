@@ -1,4 +1,6 @@
-//! Shows a question's status, on its own page until it is answered and as a row on the contract page.
+//! Shows a question's status, on its own page until it is answered and as a row in lists.
+
+use std::collections::BTreeMap;
 
 use askama::{Template, filters::Safe};
 use axum::{
@@ -6,6 +8,7 @@ use axum::{
     response::IntoResponse as _,
 };
 use client::{CleanRoomResult, Question, QuestionState, ResultState, ResultTerms, Service};
+use futures_util::future::try_join_all;
 use http::{HeaderName, HeaderValue, StatusCode};
 use workflows::{TextKind, answers::explain_start_failure, jobs::Run};
 
@@ -103,6 +106,38 @@ impl QuestionRow {
             time: parse(&question.time),
         }
     }
+}
+
+/// Returns the title of each result in `ids` that comes from a query or a run.
+///
+/// # Errors
+/// Fails if a request to the service fails.
+pub(crate) async fn result_titles(view: ContractContext<'_>, ids: &[&str]) -> Result<BTreeMap<String, RichText>> {
+    if ids.is_empty() {
+        return Ok(BTreeMap::new());
+    }
+    let service = view.service();
+    let (newest, approved) = tokio::join!(
+        service.newest_questions(view.contract, ids.len(), None),
+        super::catalog::analyses(service, view.contract)
+    );
+    let newest = super::default_if_missing(newest)?;
+    let approved = approved?;
+    let mut questions = newest.items;
+    if newest.next.is_some() {
+        let older = ids
+            .iter()
+            .filter(|id| !questions.iter().any(|question| question.id == **id));
+        let older: Vec<_> = older.map(|id| service.question(view.contract, id)).collect();
+        questions.extend(try_join_all(older).await?.into_iter().flatten());
+    }
+    let title = |question: &Question| {
+        let analysis = approved.iter().find(|entry| entry.document == question.analysis);
+        let title = runs::headline_of(view.contract, question)
+            .unwrap_or_else(|| heading(question, analysis.map(|entry| &entry.analysis)));
+        (question.id.clone(), title)
+    };
+    Ok(questions.iter().map(title).collect())
 }
 
 /// Describes an answer's review status, as HTML.

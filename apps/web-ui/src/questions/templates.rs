@@ -18,8 +18,8 @@ const HISTOGRAM_AMOUNT: &str = "0.010";
 /// Words that mark a date column as the end of a stay.
 const END_WORDS: [&str; 5] = ["end", "ended", "stop", "discharge", "discharged"];
 
-const NEEDS_RHO: &str = "It needs a table whose privacy budget is measured in rho. The next version of the contract \
-                         can add such a budget.";
+const NEEDS_RHO: &str = "It needs a table with the newer kind of privacy budget. The next version of the contract can \
+                         add such a budget.";
 
 pub(super) struct AnalysisTemplate {
     pub(super) name: &'static str,

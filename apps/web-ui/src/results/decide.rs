@@ -44,7 +44,7 @@ struct FailedDecision {
 /// A result's description, the form for opening it, and the forms for approving or rejecting it.
 #[derive(Template)]
 #[template(path = "results/answers.html")]
-pub(super) struct ReviewPanel<'a> {
+struct ReviewPanel<'a> {
     shown: &'a ResultView,
     /// URL of the result's page.
     address: String,
@@ -82,7 +82,7 @@ struct OneResultPage<'a> {
 }
 
 impl<'a> ReviewPanel<'a> {
-    pub(super) fn new(view: ContractContext<'a>, shown: &'a ResultView) -> Result<Self> {
+    fn new(view: ContractContext<'a>, shown: &'a ResultView) -> Result<Self> {
         Self::with_options(view, shown, AnswerOptions::default())
     }
 
@@ -112,10 +112,6 @@ impl<'a> ReviewPanel<'a> {
             decided,
             attempt: None,
         })
-    }
-
-    pub(super) fn html(self) -> Result<Safe<String>> {
-        Ok(Safe(render(&self)?))
     }
 
     /// Returns the URL of the form that opens the result, or `None` if it is already shown or cannot be opened here.
@@ -195,7 +191,7 @@ fn poll_url(address: &str, choices: &str) -> String {
 }
 
 /// Fetches a result, including its description if the member is allowed to read it.
-pub(super) async fn load_result(view: ContractContext<'_>, id: &str) -> Result<ResultView> {
+async fn load_result(view: ContractContext<'_>, id: &str) -> Result<ResultView> {
     let service = view.service();
     let contract = view.contract;
     let (kind, ids) = (ChangeKind::Results(contract.to_owned()), [id]);

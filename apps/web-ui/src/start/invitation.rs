@@ -38,7 +38,9 @@ struct AssessmentPage<'a> {
     file: &'a str,
     at: i64,
     judgement: VerdictSummary,
-    checks: Vec<PropertyCheck>,
+    /// The checks that failed, or whose findings the member must accept.
+    concerns: Vec<PropertyCheck>,
+    other_checks: Vec<PropertyCheck>,
     alone: Vec<UnilateralPowers>,
     /// Number of voting members.
     deciders: usize,
@@ -124,6 +126,9 @@ pub(super) async fn show_assessment(State(site): State<Site>, Extension(cases): 
         let proposed = Value::from(assessment.constitution.as_str());
         document_view::difference(Some(&shipped), Some(&proposed), TimeLimit::new()).changed
     });
+    let (concerns, other_checks) = assessment::checks(assessment)
+        .into_iter()
+        .partition(PropertyCheck::is_concern);
     Ok(page(&AssessmentPage {
         frame,
         signer,
@@ -135,7 +140,8 @@ pub(super) async fn show_assessment(State(site): State<Site>, Extension(cases): 
         } else {
             assessment::summarize_for_member(assessment)
         },
-        checks: assessment::checks(assessment),
+        concerns,
+        other_checks,
         alone: assessment::unilateral_powers(&assessment.powers),
         deciders: assessment::count_voting_members(&assessment.members),
         rules,

@@ -119,7 +119,7 @@ impl DescriptionPreview {
             columns: summary::columns(table),
             seen,
             doubts,
-            notice: table.version_notice(),
+            notice: table.version_notice().as_deref().map(without_language),
             report,
             document: serde_json::to_string_pretty(&document).unwrap_or_default(),
         }
@@ -129,10 +129,16 @@ impl DescriptionPreview {
     pub(super) fn for_engine(mut self, table: &Table, has_people_3: bool) -> Self {
         if !has_people_3 {
             self.notice = None;
-            self.doubts.extend(table.version_warning());
+            self.doubts
+                .extend(table.version_warning().as_deref().map(without_language));
         }
         self
     }
+}
+
+/// Rewords a note on compatibility that names the version of the query language, which no page explains.
+fn without_language(note: &str) -> String {
+    note.replace("people_3", "these settings")
 }
 
 /// Accepts an uploaded file and redirects to the form for describing it.
@@ -143,7 +149,7 @@ pub(super) async fn upload(
     form: Multipart,
 ) -> Result {
     let again = |why: Refusal| {
-        let tables = format!("{}#tables", workflows::TextKind::Contract.address(&contract));
+        let tables = format!("{}/data", workflows::TextKind::Contract.address(&contract));
         why.with_next_step(tables, "Choose another file")
     };
     let file = files.receive(&site, &contract, None, form).await.map_err(again)?;
@@ -241,7 +247,7 @@ impl<'a> DescriptionDraft<'a> {
         fields.fill(form);
         let mut host = HostPermission::read(visit.service(), contract).await?;
         let choice = value_of(form, host_permission::FIELD);
-        let host_problem = host.choose(choice.unwrap_or_default()).err();
+        let host_problem = host.choose_explicitly(choice.unwrap_or_default()).err();
         Ok(Self {
             visit,
             contract,
@@ -276,7 +282,7 @@ impl<'a> DescriptionDraft<'a> {
                 let report = dry_run_conversion(&self.file, &table).await?;
                 let mut doubts = self.fields.doubts();
                 let withheld = self.guess.notes.iter().find(|note| **note == TableWarning::OlderEngine);
-                doubts.extend(withheld.map(ToString::to_string));
+                doubts.extend(withheld.map(|note| without_language(&note.to_string())));
                 report
                     .map(|report| DescriptionPreview::new(&table, self.digest(&table), doubts, report))
                     .map(|preview| preview.for_engine(&table, self.has_people_3))
@@ -406,7 +412,7 @@ pub(super) async fn sign_for(
     }
     files.remove(&described.file.id);
     Ok(redirect_to(&match described.destination {
-        Destination::SharedFolder => format!("{}#tables", workflows::TextKind::Contract.address(&contract)),
+        Destination::SharedFolder => format!("{}/data", workflows::TextKind::Contract.address(&contract)),
         _ => table_url(&contract, &name),
     }))
 }

@@ -25,7 +25,7 @@ pub(super) async fn choose(
     Path(contract): Path<String>,
     Form(fields): Form<FolderFields>,
 ) -> Result {
-    let back = format!("{}#tables", TextKind::Contract.address(&contract));
+    let back = format!("{}/data", TextKind::Contract.address(&contract));
     let refuse = |why: String| {
         Refusal::invalid("The folder was not changed.", why).with_next_step(back.clone(), "Back to the contract")
     };

@@ -11,7 +11,7 @@ use super::{
 use crate::{
     context::PageContext,
     error_page::Result,
-    host_permission::HostPermission,
+    host_permission::{self, HostPermission},
     own_grant::own_grant,
     owner::{AgentOwner, FAILED, to_client_error},
     questions::catalog,
@@ -142,7 +142,7 @@ impl WaitingFile {
             id: file.id.clone(),
             name: file.name.clone(),
             attempt: file.attempt(),
-            allows_trusted_host: !file.host_choice.is_empty(),
+            allows_trusted_host: !["", host_permission::REFUSED].contains(&file.host_choice.as_str()),
             moves_key: file.moves_key,
         }
     }

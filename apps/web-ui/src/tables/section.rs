@@ -1,41 +1,48 @@
-//! The section of the contract page that lists the tables of a contract that supports questions.
+//! The parts of the Data tab that list a contract's tables for queries, and add one.
 
 use askama::{Template, filters::Safe};
 use client::TermsStatus;
-use protocol::terms::Terms;
 use workflows::{TextKind, owner_store::ProfileStore, tables::TableState};
 
 use super::{TableRow, carry_over, delivery::Destination, owner_view::is_undelivered, tables_url, usage::OpenedFiles};
 use crate::{
     context::PageContext,
     error_page::Result,
-    page::{PageLayout, Section, render},
+    page::render,
     questions::catalog,
     text_pages::TextPages as _,
     user::{FormAction, FormSection},
 };
 
+/// Both parts are empty unless the terms have a budget and provide for results, which queries need.
+#[derive(Default)]
+pub(crate) struct TableSections {
+    pub(crate) list: FormSection,
+    /// Empty if the viewer cannot add a table.
+    pub(crate) upload: FormSection,
+    /// Whether the contract has tables, or the viewer can carry some over.
+    pub(crate) has_any: bool,
+}
+
 #[derive(Template)]
 #[template(path = "tables/section.html")]
-struct TablesSection<'a> {
-    frame: PageLayout,
-    contract: &'a str,
+struct TableList<'a> {
     /// URL of the contract page.
     here: String,
-    /// URL to which a new table's file is uploaded.
-    address: String,
-    /// Explanation of what the terms lack in order to support questions, if anything.
-    missing: Option<&'static str>,
     /// The contract that has replaced this contract.
     successor: Option<&'a str>,
     tables: Vec<(TableRow, Usage)>,
     carry_over: Safe<&'a str>,
-    /// Whether the current member owns any of the tables.
-    has_own: bool,
-    /// Whether the viewer is a party, and so can add tables.
-    is_party: bool,
-    /// Whether the contract's attestation policy admits any clean room.
-    has_policy: bool,
+}
+
+#[derive(Template)]
+#[template(path = "tables/bring.html")]
+struct TableUpload<'a> {
+    form_token: &'a str,
+    /// URL of the contract page.
+    here: String,
+    /// URL to which a new table's file is uploaded.
+    address: String,
     /// The profile's folder, which is empty if it has none. `None` if no folder can be chosen in the web UI.
     folder: Option<String>,
 }
@@ -49,62 +56,50 @@ enum Usage {
     InUse,
 }
 
-/// Checks whether a contract's terms support questions. Returns `None` if the terms do not concern questions at all,
-/// `Some(Some(reason))` if something is missing, and `Some(None)` if they are complete.
-fn missing_terms(terms: &Terms) -> Option<Option<&'static str>> {
-    match (terms.budgets.is_empty(), terms.results.is_some()) {
-        (true, false) => None,
-        (true, true) => Some(Some(
-            "This contract does not support queries, because its terms do not include a privacy budget.",
-        )),
-        (false, false) => Some(Some(
-            "This contract does not support queries, because its terms do not say who reviews and receives results.",
-        )),
-        (false, true) => Some(None),
-    }
-}
-
-/// Renders the tables section of a contract page. The section is empty if the terms do not concern questions.
+/// Renders the list of tables and the form that adds one.
 ///
 /// # Errors
 /// Fails if a request to the service fails.
-pub(crate) async fn section(visit: &PageContext, contract: &str, status: Option<&TermsStatus>) -> Result<FormSection> {
+pub(crate) async fn sections(
+    visit: &PageContext,
+    contract: &str,
+    status: Option<&TermsStatus>,
+) -> Result<TableSections> {
     let terms = status.map(workflows::terms::in_force).unwrap_or_default();
-    let Some(missing) = missing_terms(&terms) else {
-        return Ok(FormSection::default());
-    };
+    if terms.budgets.is_empty() || terms.results.is_none() {
+        return Ok(TableSections::default());
+    }
     let successor = status.and_then(|status| status.replaced_by.as_deref());
     let is_party = crate::proposals::create::require_membership(visit).is_ok()
         && visit
             .session
             .member_id()
             .is_some_and(|me| terms.has_party(me) != Some(false));
-    let can_add = is_party && missing.is_none() && successor.is_none();
+    let can_add = is_party && successor.is_none();
     let carry_over = match can_add && terms.replaces.is_some() {
         true => carry_over::form(visit, contract).await?,
         false => FormSection::default(),
     };
-    let tables = match missing {
-        Some(_) => Vec::new(),
-        None => rows(visit, contract).await?,
+    let list = TableList {
+        here: TextKind::Contract.address(contract),
+        successor,
+        tables: rows(visit, contract).await?,
+        carry_over: carry_over.html(),
     };
-    let section = TablesSection {
-        frame: visit.frame(Section::Contracts),
-        contract,
+    let upload = TableUpload {
+        form_token: visit.site.form_token(),
         here: TextKind::Contract.address(contract),
         address: tables_url(contract),
-        missing,
-        successor,
-        has_own: tables.iter().any(|(row, _)| row.is_mine),
-        tables,
-        carry_over: carry_over.html(),
-        is_party,
-        has_policy: !can_add || !visit.service().policy(contract).await?.claims.is_empty(),
         folder: folder(visit),
     };
-    let upload = can_add.then(|| FormAction::new(&section.address, "upload"));
-    let actions = carry_over.actions.iter().cloned().chain(upload);
-    Ok(FormSection::new(render(&section)?, actions))
+    Ok(TableSections {
+        has_any: !list.tables.is_empty() || !list.carry_over.0.trim().is_empty(),
+        list: FormSection::new(render(&list)?, carry_over.actions.clone()),
+        upload: match can_add {
+            true => FormSection::new(render(&upload)?, [FormAction::new(&upload.address, "upload")]),
+            false => FormSection::default(),
+        },
+    })
 }
 
 async fn rows(visit: &PageContext, contract: &str) -> Result<Vec<(TableRow, Usage)>> {

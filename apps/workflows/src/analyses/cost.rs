@@ -21,6 +21,7 @@ pub struct BudgetTotal {
     pub is_privacy: bool,
     pub unit: Option<BudgetUnit>,
     pub most: Amount,
+    names_rho: bool,
 }
 
 impl BudgetTotal {
@@ -33,6 +34,16 @@ impl BudgetTotal {
             is_privacy: unit == Some(BudgetUnit::Rho) || privacy_budgets.contains(&status.name.as_str()),
             unit,
             most: Amount::from_record(status.most, status.exact_most.as_deref()),
+            names_rho: true,
+        }
+    }
+
+    /// Writes amounts of rho as plain numbers, for readers who do not know that unit. The total keeps its epsilon.
+    #[must_use]
+    pub fn without_rho(self) -> Self {
+        Self {
+            names_rho: false,
+            ..self
         }
     }
 
@@ -40,6 +51,7 @@ impl BudgetTotal {
     pub fn with_unit(&self, amount: Amount) -> String {
         match &self.unit {
             None if self.is_privacy => amount_in_unit(amount, Language::People1),
+            Some(BudgetUnit::Rho) if !self.names_rho => format_amount(amount),
             unit => privacy::describe(amount, unit.as_ref()).amount,
         }
     }
@@ -47,9 +59,9 @@ impl BudgetTotal {
     /// Like [`Self::with_unit`], but an amount of rho is followed by its epsilon.
     #[must_use]
     pub fn describe(&self, amount: Amount) -> String {
-        match &self.unit {
+        match privacy::describe(amount, self.unit.as_ref()).epsilon {
+            Some(epsilon) => format!("{} ({epsilon})", self.with_unit(amount)),
             None => self.with_unit(amount),
-            unit => privacy::describe(amount, unit.as_ref()).to_string(),
         }
     }
 }

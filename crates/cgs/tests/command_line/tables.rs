@@ -211,10 +211,10 @@ fn web_ui_keeps_the_key_for_a_refresh_by_hand_but_not_for_a_wider_file() {
         assert_eq!(budgets[0].unit.as_deref(), Some("rho"));
         assert!(
             browser
-                .get("/ui/contracts/study")
+                .get("/ui/contracts/study/data")
                 .contains("have ended and their answers are no longer available")
         );
-        let page = browser.get("/ui/contracts/study-2");
+        let page = browser.get("/ui/contracts/study-2/data");
         let carry_over = page.split_once("/carry-over").unwrap().1;
         let fields = format!("name=patients&seen={}", field(carry_over, "seen"));
         location(&browser.post(&form, "/ui/contracts/study-2/carry-over", &fields));

@@ -138,10 +138,10 @@ fn contract_page_lists_outputs_that_can_be_exported() {
     me.decide("contract propose trial");
     with_web_ui(&me, &[], |address| {
         let browser = Browser::open(address);
-        assert!(!browser.get("/ui/contracts/trial").contains("can be exported"));
+        assert!(!browser.get("/ui/contracts/trial/agreement").contains("can be exported"));
         for (option, outputs) in [("logging", "logs"), ("telemetry", "logs and telemetry")] {
             me.decide(&format!("option enable {option} --contract trial"));
-            let page = browser.get("/ui/contracts/trial");
+            let page = browser.get("/ui/contracts/trial/agreement");
             assert!(page.contains(&format!("that {outputs} can be exported")), "{page}");
         }
     });
@@ -160,7 +160,7 @@ fn contract_page_lists_first_page_of_secrets() {
     let [page, last, found] = with_web_ui(&me, &[], |address| {
         let browser = Browser::open(address);
         [
-            "/ui/contracts/trial",
+            "/ui/contracts/trial/data",
             "/ui/contracts/trial/secrets?page=2",
             "/ui/contracts/trial/secrets?find=key25",
         ]

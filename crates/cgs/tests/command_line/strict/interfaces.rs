@@ -287,14 +287,16 @@ fn unseen_contract_stops_every_interface_until_web_ui_shows_it() {
     let policy = format!("policy propose study --host-data {}", "ab".repeat(32));
     consortium.founder.decide(&policy);
     consortium.join("");
-    let show = |interface| {
+    let show = |interface, path| {
         let server = consortium.serve(interface);
-        assert_eq!(server.client("kim").get("/ui/contracts/study").status, 200);
+        assert_eq!(server.client("kim").get(path).status, 200);
     };
     // Loading the page in a team portal accepts nothing for the organisation.
-    show(Interface::Portal);
+    show(Interface::Portal, "/ui/contracts/study/agreement");
+    // The overview shows neither the text nor the policy.
+    show(Interface::WebUi, "/ui/contracts/study");
     consortium.assert_stopped(STUDY_DEPOSITS, Some("existing-contract"), "Contract");
-    show(Interface::WebUi);
+    show(Interface::WebUi, "/ui/contracts/study/agreement");
     consortium.assert_passed(STUDY_DEPOSITS);
 }
 
@@ -307,7 +309,7 @@ fn other_profiles_deposit_with_warnings() {
         if server.interface == Interface::Agent {
             server.wait_until(|| server.log().contains("sole-decryptor"));
         } else {
-            let page = client.get("/ui/contracts/study").text;
+            let page = client.get("/ui/contracts/study/data").text;
             assert!(
                 page.contains("Warning: others could obtain")
                     && page.contains("One member alone")

@@ -59,7 +59,7 @@ fn web_ui_warns_a_strict_profile_of_a_policy_without_a_nonce() {
     let policy = json!({"x-ms-sevsnpvm-hostdata": ["ab".repeat(32)]}).to_string();
     with_web_ui(&me, &["--profile", "me"], |address| {
         let browser = Browser::open(address);
-        let form = browser.get("/ui/contracts/trial");
+        let form = browser.get("/ui/contracts/trial/agreement");
         let preview = || {
             browser.upload_with(
                 &form,

@@ -231,7 +231,7 @@ fn profile_records_a_bare_key_however_it_was_stored() {
 
     let server = Server::start(Interface::WebUi, &site.owner, "me");
     let browser = server.client("kim");
-    let page = browser.get("/ui/contracts/first");
+    let page = browser.get("/ui/contracts/first/data");
     let store = |name: &str, any| {
         let file = format!("@{}", site.path(&format!("{name}.key")).display());
         browser

@@ -1,0 +1,127 @@
+//! A contract's Overview tab, which fits one screen: the member's tasks and consent, the latest results, and how many
+//! answers and runs are left.
+
+use askama::{Template, filters::Safe};
+use client::{PolicyStatus, TermsStatus};
+use workflows::CurrentText;
+
+use super::{
+    header,
+    in_force::{self, RulesInForce},
+};
+use crate::{
+    checklist,
+    clean_rooms::consent,
+    context::{ContractContext, PageContext},
+    contract_tabs::Tab,
+    error_page::Result,
+    host_permission::HostPermission,
+    jobs,
+    page::{self, PageLayout, Section},
+    questions, results, terms,
+};
+
+/// Maximum number of analyses and jobs whose remaining uses are listed.
+const MAX_ALLOWANCES: usize = 3;
+
+#[derive(Template)]
+#[template(path = "contracts/overview.html")]
+struct OverviewPage<'a> {
+    frame: PageLayout,
+    header: Safe<String>,
+    contract: &'a str,
+    /// Why clean rooms receive nothing.
+    obstacle: Option<Safe<String>>,
+    /// Whether the terms, policy or deployment have changed since the viewer last looked.
+    has_changed: bool,
+    host: HostPermission,
+    tasks: Safe<String>,
+    consent: consent::ConsentSection,
+    /// `None` if the terms do not provide for results.
+    results: Option<Safe<String>>,
+    allowances: Vec<Allowance>,
+}
+
+/// How often an approved analysis or job can still be used.
+struct Allowance {
+    title: String,
+    address: String,
+    left: u64,
+    /// `answer` or `run`.
+    noun: &'static str,
+}
+
+impl OverviewPage<'_> {
+    fn allowance_heading(&self) -> &'static str {
+        let has = |noun| self.allowances.iter().any(|allowance| allowance.noun == noun);
+        match (has("answer"), has("run")) {
+            (true, true) => "Answers and runs left",
+            (true, false) => "Answers left",
+            (false, _) => "Runs left",
+        }
+    }
+}
+
+/// Shows the overview. It holds the consent switch, so it must load even if its other panels cannot.
+pub(super) async fn page(visit: &PageContext, now: &CurrentText) -> Result {
+    let service = visit.service();
+    let contract = now.id.as_str();
+    let view = ContractContext::new(visit, contract);
+    let (status, policy) = tokio::try_join!(terms::status(service, contract), service.policy_status(contract))?;
+    let status = status.as_ref();
+    let (tasks, consent, results, allowances, has_changed) = tokio::join!(
+        checklist::panel(visit, contract),
+        consent::on_overview(view),
+        results::latest(view),
+        allowances(visit, contract, status),
+        have_rules_changed(visit, now, status, &policy)
+    );
+    let consent = consent?;
+    let unavailable = || Some(Safe("<p>The results could not be loaded.</p>".to_owned()));
+    Ok(page::page(&OverviewPage {
+        frame: visit.frame(Section::Contracts),
+        header: header::html(now, Tab::Overview)?,
+        contract,
+        obstacle: in_force::obstacle(status, &consent.withdrawn),
+        has_changed: has_changed?,
+        host: HostPermission::for_page(service, contract, now.state, &policy).await?,
+        tasks: tasks?,
+        consent,
+        results: results.unwrap_or_else(|_| unavailable()),
+        allowances: allowances.unwrap_or_default(),
+    }))
+}
+
+async fn have_rules_changed(
+    visit: &PageContext,
+    now: &CurrentText,
+    status: Option<&TermsStatus>,
+    policy: &PolicyStatus,
+) -> Result<bool> {
+    Ok(match RulesInForce::read(visit.service(), now, status, policy).await? {
+        Some((rules, _)) => !rules.changes(&now.id, visit)?.is_empty(),
+        None => false,
+    })
+}
+
+async fn allowances(visit: &PageContext, contract: &str, status: Option<&TermsStatus>) -> Result<Vec<Allowance>> {
+    let is_usable =
+        |status: &TermsStatus| status.reason.is_none() && workflows::terms::in_force(status).results.is_some();
+    if !status.is_some_and(is_usable) {
+        return Ok(Vec::new());
+    }
+    let (answers, runs) = tokio::join!(
+        questions::answers_left(visit, contract),
+        jobs::runs_left(visit, contract)
+    );
+    let allowance = |noun| {
+        move |(title, address, left)| Allowance {
+            title,
+            address,
+            left,
+            noun,
+        }
+    };
+    let answers = answers?.into_iter().map(allowance("answer"));
+    Ok(answers.chain(runs?.into_iter().map(allowance("run"))).collect())
+}
