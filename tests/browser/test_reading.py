@@ -207,6 +207,26 @@ def test_purpose_survives_editing_and_its_change_is_marked(
     expect(ada.get_by_role("region", name="Provided data")).to_contain_text("Ada Hospital/notes: file")
 
 
+def test_a_contract_for_jobs_has_one_form_that_imports_and_refreshes_a_table(
+    browser: Browser, consortium: Consortium, tmp_path: Path
+) -> None:
+    me, name = "ada-hospital", "Ada Hospital"
+    terms = ["--for", "jobs", "--party", name, "--reviewer", name, "--recipient", name]
+    consortium.cgs(me, "contract", "create", "imports", "--file", "-", "--text", *terms, stdin=TEXT)
+    consortium.cgs(me, "contract", "propose", "imports", "--vote")
+    ada = arrive(browser, consortium, me)
+    ada.goto("/ui/contracts/imports/data")
+    file = tmp_path / "visits.csv"
+    for rows in ("1,heart\n", "1,heart\n2,lungs\n"):
+        file.write_text(f"patient,ward\n{rows}")
+        expect(ada.locator("input[type=file]:visible")).to_have_count(1)
+        ada.get_by_label("Data file").set_input_files(file)
+        ada.get_by_role("button", name="Sign: provide this data").click()
+        ada.get_by_role("button", name="Sign: provide visits").click()
+        expect(ada.get_by_text("You have provided visits.")).to_be_visible()
+        expect(ada.get_by_role("link", name="Download the encrypted file")).to_be_visible()
+
+
 def test_an_open_inbox_gets_a_new_request(browser: Browser, consortium: Consortium) -> None:
     """The request at the top stays there alone, the new one appears below it, and the title counts both."""
     ada = arrive(browser, consortium, "ada-hospital")
