@@ -17,8 +17,8 @@ pub(crate) const FIELD: &str = "allow-trusted-host";
 /// The value with which an owner refuses the permission explicitly.
 pub(crate) const REFUSED: &str = "no";
 
-const CHOICE_NEEDED: &str = "This contract admits only trusted hosts. Choose whether their operators may read the data, \
-     and try again.";
+const CHOICE_NEEDED: &str = "This contract admits only trusted hosts. Choose whether their operators may read the \
+     data, and try again.";
 
 const OPERATORS_CHANGED: &str = "The contract's trusted hosts have changed since you loaded the form. Check which \
      operators it lists now, and try again.";

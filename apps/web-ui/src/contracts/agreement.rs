@@ -9,6 +9,7 @@ use operations::data::trusted_hosts::TrustedHosts;
 use protocol::JsonFields as _;
 use serde::Deserialize;
 use serde_json::Value;
+use tokio::join;
 use workflows::{CurrentText, purpose::is_for_queries};
 
 use super::{
@@ -124,7 +125,7 @@ pub(super) async fn page(visit: &PageContext, annexes: &AnnexCache, now: &Curren
     let (status, policy) = tokio::try_join!(terms::status(service, id), service.policy_status(id))?;
     let is_agreed = now.state == ContractState::Accepted;
     let on = note.on.as_ref().and_then(|on| on.parse().ok());
-    let (rules, log, signers, draft, read, obstacle, discussions, spending, software, consent, annexes, risks) = tokio::join!(
+    let (rules, log, signers, draft, read, obstacle, discussions, spending, software, consent, annexes, risks) = join!(
         RulesInForce::read(service, now, status.as_ref(), &policy),
         drafts::proposal_log(now, service),
         drafts::signers(now, visit),

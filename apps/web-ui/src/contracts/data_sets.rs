@@ -20,8 +20,8 @@ struct DataSetsSection<'a> {
     names: &'a Names,
 }
 
-/// Renders the section, which is empty unless the viewer is a party and there is data. Tables for queries have their own
-/// section. The page also lets owners remove their data, so it must load even if this section cannot.
+/// Renders the section, which is empty unless the viewer is a party and there is data. Tables for queries have their
+/// own section. The page also lets owners remove their data, so it must load even if this section cannot.
 pub(super) async fn section(visit: &PageContext, now: &CurrentText) -> Result<Safe<String>> {
     if now.state != ContractState::Accepted || visit.session.member_id().is_none() {
         return Ok(Safe(String::new()));

@@ -30,8 +30,8 @@ const ROWS: &str = "This looks like the rows of a table, not a key. The service 
     recovery quorum could read them. Provide the file on the Data tab instead. If you do mean to store these \
     rows, choose them again and tick the box to confirm.";
 
-const UNPINNED: &str = "A key alone does not identify a file, so the host could supply an outdated file, and jobs cannot \
-    read the data. Provide the file on the Data tab instead. To store the key anyway, choose it again and tick \
+const UNPINNED: &str = "A key alone does not identify a file, so the host could supply an outdated file, and jobs \
+    cannot read the data. Provide the file on the Data tab instead. To store the key anyway, choose it again and tick \
     the box.";
 
 /// The key upload form, shown again with a validation error.

@@ -336,7 +336,7 @@ async fn recent_rows(view: ContractContext<'_>, job: Option<&str>) -> Result<Run
     })
 }
 
-/// Returns the members whose countersignature holds up the runs that have begun. It is only advice, so errors are ignored.
+/// Returns the members whose countersignature holds up the runs that have begun. Errors are ignored.
 async fn awaited_countersigners(view: ContractContext<'_>, runs: &[Run]) -> Vec<String> {
     if !runs.iter().any(|run| run.stage == RunStage::Running) {
         return Vec::new();
