@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import re
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -144,3 +145,23 @@ def test_a_result_leaves_after_its_review(people: People) -> None:
         page.get_by_text("Approve", exact=True).click()
         page.get_by_role("button", name="Sign: release weights.csv").click()
     expect(people.ada.get_by_text("weights.csv has been approved for release")).to_be_visible()
+
+
+def test_d160_the_policys_warnings_are_shown_where_data_is_provided(people: People) -> None:
+    for tab in ("", "/data"):
+        people.helio.goto(CONTRACT + tab)
+        expect(people.helio.get_by_text("Any program can run in the clean room")).to_be_visible()
+
+
+def test_d160_the_overview_announces_changes_without_marking_them_as_seen(people: People) -> None:
+    page = people.helio
+    page.goto(f"{CONTRACT}/agreement")
+    for option in ("logging", "telemetry"):
+        enable = ("option", "enable", option, "--contract", "sepsis-early-warning", "--vote", "--output", "json")
+        proposal = json.loads(people.consortium.cgs("helio", *enable))["proposal"]["proposalId"]
+        for other in ("birch", "ada-hospital"):
+            people.consortium.cgs(other, "proposal", "vote", proposal, "--accept", "--unread")
+        page.goto(CONTRACT)
+        expect(page.get_by_text("The agreement has changed recently.")).to_be_visible()
+    page.get_by_role("link", name="See the changes").click()
+    expect(page.get_by_role("region", name="What's new").locator("ins")).to_contain_text(["logs", "telemetry"])

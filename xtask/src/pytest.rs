@@ -52,6 +52,7 @@ pub(crate) const RUNS: &[Run] = &[
             "test_pages.py",
             "test_pilot.py",
             "test_sample.py",
+            "test_workspace.py",
         ]),
         ..DEFAULT
     },
@@ -59,7 +60,12 @@ pub(crate) const RUNS: &[Run] = &[
         name: "browser::web_ui_queries",
         needs: &["Chromium"],
         directory: "tests/browser",
-        files: Files::Only(&["test_answers.py", "test_pilot.py", "test_sample.py"]),
+        files: Files::Only(&[
+            "test_answers.py",
+            "test_pilot.py",
+            "test_sample.py",
+            "test_workspace.py",
+        ]),
         ..DEFAULT
     },
     Run {

@@ -35,7 +35,7 @@ const MIDNIGHT_ELSEWHERE: &str = "nearly all values have the same time of day, s
      another time zone, and would then count on the day before. If so, set the column's time zone (\"timeZone\") to \
      that zone, such as Europe/Berlin.";
 const OLDER_ENGINE: &str = "Times of day and open periods are not proposed, because the service or this contract's \
-     query engine does not support people_3 yet. After an upgrade, you can add them in a wider version.";
+     query engine does not support them yet. After an upgrade, you can add them in a wider version.";
 
 /// Maximum number of rare choices quoted in a warning.
 const MAX_QUOTED: usize = 5;

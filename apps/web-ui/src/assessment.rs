@@ -222,9 +222,9 @@ pub(crate) fn checks(assessment: &Assessment) -> Vec<PropertyCheck> {
 }
 
 impl PropertyCheck {
-    /// Returns whether the check failed, could not be completed or raised a warning.
+    /// Returns whether the check did anything but pass. A note counts, because notes state the limits of the protection.
     pub(crate) fn is_concern(&self) -> bool {
-        !matches!(self.class, "ok" | "")
+        self.class != "ok"
     }
 
     fn new(label: &'static str, level: Level, text: impl Into<String>) -> Self {

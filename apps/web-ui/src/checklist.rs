@@ -20,7 +20,8 @@ use crate::{
     error_page::Result,
     page::render,
     questions::catalog::{self, PendingAnalysis},
-    text::segment,
+    rich_text::RichText,
+    text::{segment, short},
     text_pages::TextPages as _,
 };
 
@@ -33,7 +34,8 @@ const MAX_TASKS: usize = 3;
 #[derive(Template)]
 #[template(path = "contracts/checklist.html")]
 struct ChecklistSection<'a> {
-    checklist: &'a Checklist,
+    /// `None` if it could not be read.
+    checklist: Option<&'a Checklist>,
     /// The member's own tasks, with those that others wait for first.
     own: Vec<TaskRow>,
     /// The first task of another member.
@@ -42,15 +44,13 @@ struct ChecklistSection<'a> {
 }
 
 struct TaskRow {
-    text: String,
+    text: RichText,
     address: String,
     command: Option<&'static str>,
 }
 
-impl ChecklistSection<'_> {
-    fn done_steps(&self) -> usize {
-        self.checklist.steps.iter().filter(|step| step.is_done).count()
-    }
+fn done_steps(checklist: &Checklist) -> usize {
+    checklist.steps.iter().filter(|step| step.is_done).count()
 }
 
 /// Renders a contract's tasks as a panel of the Overview tab.
@@ -66,14 +66,10 @@ pub(crate) async fn section(context: &PartContext, contract: &str) -> Result<Saf
 /// The page can also hold the consent switch, so it must load even if the tasks cannot.
 async fn html(context: &PartContext, contract: &str, is_panel: bool) -> Result<Safe<String>> {
     let me = context.session.member_id().unwrap_or_default();
-    let checklist = match Checklist::read(context.service(), contract, &context.members, &context.names).await {
-        Ok(checklist) => checklist,
-        Err(why) => {
-            tracing::warn!(%why, "failed to read a contract's checklist");
-            return Ok(Safe(String::new()));
-        }
-    };
-    let (mut own, others): (Vec<&Task>, Vec<&Task>) = checklist.tasks.iter().partition(|task| task.is_for(me));
+    let checklist = Checklist::read(context.service(), contract, &context.members, &context.names).await;
+    let checklist = checklist.inspect_err(|why| tracing::warn!(%why, "failed to read a contract's checklist"));
+    let tasks = checklist.iter().flat_map(|checklist| &checklist.tasks);
+    let (mut own, others): (Vec<&Task>, Vec<&Task>) = tasks.partition(|task| task.is_for(me));
     own.sort_by_key(|task| !task.awaits(me));
     let has_approvals = own.iter().any(|task| matches!(task.action, TaskAction::Approve { .. }));
     let analyses = match has_approvals {
@@ -83,7 +79,7 @@ async fn html(context: &PartContext, contract: &str, is_panel: bool) -> Result<S
         false => Vec::new(),
     };
     Ok(Safe(render(&ChecklistSection {
-        checklist: &checklist,
+        checklist: checklist.as_ref().ok(),
         own: task_rows(&own, &analyses, contract),
         awaited: others.first().copied(),
         is_panel,
@@ -94,23 +90,27 @@ async fn html(context: &PartContext, contract: &str, is_panel: bool) -> Result<S
 fn task_rows(tasks: &[&Task], analyses: &[PendingAnalysis], contract: &str) -> Vec<TaskRow> {
     let is_review = |task: &Task| matches!(task.action, TaskAction::Review { .. });
     let (reviews, others): (Vec<&Task>, Vec<&Task>) = tasks.iter().partition(|task| is_review(task));
+    let is_vote = |task: &&&Task| matches!(task.action, TaskAction::Vote { .. });
+    let votes = tasks.iter().filter(is_vote).count();
     let row = |task: &&Task| {
-        let text = match &task.action {
-            TaskAction::Review { .. } if reviews.len() > 1 => format!("review {} results", reviews.len()),
-            TaskAction::Approve { document } => match analyses.iter().find(|open| open.document == *document) {
-                Some(open) => format!("decide on “{}”", open.analysis.title_or(document)),
-                None => task.action.instruction(),
-            },
-            action => action.instruction(),
+        let title = match &task.action {
+            TaskAction::Approve { document } => analyses.iter().find(|open| open.document == *document),
+            _ => None,
         };
-        let mut letters = text.chars();
+        let text = match (&task.action, title) {
+            (TaskAction::Review { .. }, _) if reviews.len() > 1 => {
+                RichText::from_text(&format!("Review {} results", reviews.len()))
+            }
+            (TaskAction::Vote { proposal, .. }, _) if votes > 1 => {
+                RichText::from_text(&format!("Read proposal {} and vote", short(proposal)))
+            }
+            (_, Some(open)) => RichText::from_text("Decide on “")
+                .append(&RichText::from_name(open.analysis.title_or(&open.document)).enclose("<i>", "</i>"))
+                .add_text("”"),
+            (action, None) => RichText::from_text(text_diff::sentence(&action.instruction()).trim_end_matches('.')),
+        };
         TaskRow {
-            text: letters
-                .next()
-                .into_iter()
-                .flat_map(char::to_uppercase)
-                .chain(letters)
-                .collect(),
+            text,
             address: task_url(task, contract),
             command: terminal_command(task),
         }
@@ -140,6 +140,11 @@ pub(crate) fn task_url(task: &Task, contract: &str) -> String {
         | TaskAction::ProvideData { .. }
         | TaskAction::PublishTable { .. }
         | TaskAction::AllowTrustedHost { .. } => Tab::Data.url(contract),
+        TaskAction::RunCleanRoom {
+            is_generated: true,
+            jobs: None | Some(JobTask::StartRunner),
+            ..
+        } => section(Tab::Agreement, "policy"),
         TaskAction::RunCleanRoom { .. } if terminal_command(task).is_none() => Tab::Analyses.url(contract),
         TaskAction::RunCleanRoom { .. } => section(Tab::Overview, "progress"),
         TaskAction::Upgrade { .. } => "/ui/risks".into(),
@@ -150,6 +155,7 @@ pub(crate) fn task_url(task: &Task, contract: &str) -> String {
 /// Returns the command for a task that cannot be done in the web UI.
 fn terminal_command(task: &Task) -> Option<&'static str> {
     match task.action {
+        TaskAction::RunCleanRoom { is_generated: true, .. } => None,
         TaskAction::RunCleanRoom { jobs: None, .. } => Some("cgs room run"),
         TaskAction::RunCleanRoom {
             jobs: Some(JobTask::StartRunner),

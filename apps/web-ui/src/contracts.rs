@@ -12,6 +12,7 @@ mod in_force;
 mod index;
 mod keys;
 mod overview;
+mod policy_notice;
 mod print;
 mod results;
 mod secrets;

@@ -7,6 +7,8 @@ use client::{Member, Names};
 use crypto::Certificate;
 use unicode_security::{GeneralSecurityProfile as _, MixedScript as _, skeleton};
 
+use crate::text::file_name;
+
 /// Maximum length of a name that is shown without an ID prefix.
 const MAX_CHARS: usize = 64;
 
@@ -16,19 +18,35 @@ const MIN_ID_DIGITS: usize = 4;
 /// Returns the members' display names. Ambiguous names are followed by the start of the member's ID.
 pub(crate) fn display_names(members: &[Member]) -> Names {
     let with_ids = Names::new(members);
-    let written: BTreeMap<&str, String> = members
+    // A member can be imitated under its registered name too, which the command line shows.
+    let spellings: BTreeMap<&str, [String; 2]> = members
         .iter()
-        .filter_map(|member| Some((member.id.as_str(), written_name(member)?)))
+        .filter_map(|member| Some((member.id.as_str(), [written_name(member)?, member.name()?.to_owned()])))
         .collect();
-    let looks: Vec<(&str, [String; 2])> = written.iter().map(|(id, name)| (*id, skeletons(name))).collect();
+    let looks: Vec<(&str, [String; 2])> = spellings
+        .iter()
+        .flat_map(|(id, names)| names.iter().map(|name| (*id, skeletons(name))))
+        .collect();
     let name = |member: &Member| {
         let others: Vec<&str> = looks
             .iter()
             .filter(|(id, _)| *id != member.id)
             .flat_map(|(_, looks)| looks.iter().map(String::as_str))
             .collect();
-        match written.get(member.id.as_str()) {
-            Some(name) if is_unambiguous(name, &others) => name.clone(),
+        // Punctuation in a certificate's name must not set it apart from another member's name.
+        let is_respelt = |registered: &str| {
+            let others = spellings.iter().filter(|(id, _)| **id != member.id);
+            others
+                .flat_map(|(_, names)| names)
+                .any(|name| file_name(name) == registered)
+        };
+        match spellings.get(member.id.as_str()) {
+            Some(names @ [written, registered])
+                if names.iter().all(|name| is_unambiguous(name, &others))
+                    && (written == registered || !is_respelt(registered)) =>
+            {
+                written.clone()
+            }
             _ => {
                 let name = with_ids.of(&member.id);
                 let id = crate::text::short(&member.id);
@@ -48,7 +66,8 @@ pub(crate) fn display_names(members: &[Member]) -> Names {
 /// under the file's name, such as `cedar-media`, which was derived from the name in its certificate.
 fn written_name(member: &Member) -> Option<String> {
     let registered = member.name()?;
-    let is_file_name = crate::text::file_name(registered) == registered;
+    let is_reserved = RESERVED_WORDS.iter().any(|word| file_name(word) == registered);
+    let is_file_name = file_name(registered) == registered && !is_reserved;
     let certificate = is_file_name
         .then(|| Certificate::from_pem(&member.certificate).ok())
         .flatten();
@@ -56,7 +75,7 @@ fn written_name(member: &Member) -> Option<String> {
         .as_ref()
         .and_then(|certificate| certificate.subject().strip_prefix("CN="));
     // Any other name in the certificate is not the name that the members voted for.
-    let is_same = |name: &&str| crate::text::file_name(name) == registered && is_unambiguous(name, &[]);
+    let is_same = |name: &&str| file_name(name) == registered && is_unambiguous(name, &[]);
     Some(subject.filter(is_same).unwrap_or(registered).to_owned())
 }
 
@@ -138,22 +157,43 @@ mod tests {
         assert_eq!(displayed(&names), names);
     }
 
-    #[test]
-    fn member_named_after_its_request_file_is_shown_as_its_certificate_spells_it() {
-        let shown = |registered: &str, common_name: &str| {
+    /// Returns the display names of members that have a registered name and a certificate's common name.
+    fn displayed_with_certificates(names: &[(&str, &str)]) -> Vec<String> {
+        let member = |(at, (registered, common_name)): (usize, &(&str, &str))| {
             let key = crypto::SigningKey::generate(crypto::Curve::P384).unwrap();
             let validity = crypto::issue::Validity { from: 0, days: 1 };
             let certificate = crypto::issue::self_signed(&key, common_name, &[], validity).unwrap();
             let member = json!({
-                "memberId": "ab", "certificate": certificate.to_pem(), "memberData": {"identifier": registered},
-                "recoveryRole": "", "status": "Active",
+                "memberId": format!("{at}").repeat(64), "certificate": certificate.to_pem(),
+                "memberData": {"identifier": registered}, "recoveryRole": "", "status": "Active",
             });
-            let names = display_names(&[serde_json::from_value(member).unwrap()]);
-            names.of("ab").to_owned()
+            serde_json::from_value(member).unwrap()
         };
-        assert_eq!(shown("cedar-media", "Cedar Media"), "Cedar Media");
-        assert_eq!(shown("cedar-media", "Ada Hospital"), "cedar-media");
-        assert_eq!(shown("cedar-media", "Cеdar Media"), "cedar-media");
+        let members: Vec<Member> = names.iter().enumerate().map(member).collect();
+        let names = display_names(&members);
+        members.iter().map(|member| names.of(&member.id).to_owned()).collect()
+    }
+
+    #[test]
+    fn member_named_after_its_request_file_is_shown_as_its_certificate_spells_it() {
+        let shown = |common_name: &str| displayed_with_certificates(&[("cedar-media", common_name)]);
+        assert_eq!(shown("Cedar Media"), ["Cedar Media"]);
+        assert_eq!(shown("Ada Hospital"), ["cedar-media"]);
+        assert_eq!(shown("Cеdar Media"), ["cedar-media"]);
+    }
+
+    #[test]
+    fn certificate_cannot_disguise_a_confusable_name() {
+        for names in [
+            [("cedar-media", "Cedar Media"), ("cedar-rnedia", "x")],
+            [("ada", "ada"), ("you", "You.")],
+            [("ada-hospital", "Ada Hospital"), ("ada-hospital", "Ada Hospital.")],
+            [("Ada Hospital", "x"), ("ada-hospital", "Ada Hospital.")],
+        ] {
+            let [_, other] = displayed_with_certificates(&names).try_into().unwrap();
+            assert!(other.ends_with("(111111111111)"), "{names:?}: {other}");
+        }
+        assert_eq!(displayed_with_certificates(&[("the-host", "The host.")]), ["the-host"]);
     }
 
     #[test]

@@ -94,7 +94,7 @@ impl ResultRows {
         let results = view.service().newest_results(view.contract, limit, after).await?;
         let shown = dated_views(view, results.items, &terms).await?;
         let ids: Vec<&str> = shown.iter().map(|shown| shown.result.id.as_str()).collect();
-        let mut titles = result_titles(view, &ids).await?;
+        let mut titles = result_titles(view, &ids).await.unwrap_or_default();
         let with_title = |shown: ResultView| {
             let title = titles.remove(&shown.result.id);
             (title.unwrap_or_else(|| RichText::from_name(&shown.name)), shown)

@@ -13,8 +13,10 @@ pub(crate) enum GeneratedRoom {
     Current,
     /// The template trusts only another service key.
     TrustsOtherKey,
-    /// A replacement's policy has no host data that binds a guest image to the replacement.
-    BoundToOtherContract,
+    /// The policy binds a guest image to the contract that this one replaces.
+    BoundToPredecessor,
+    /// A replacement's policy pins a measurement, and host data that may be an earlier anchor's or a container policy's.
+    Unrecognised,
 }
 
 impl GeneratedRoom {
@@ -22,7 +24,7 @@ impl GeneratedRoom {
     pub(crate) async fn read(
         contract: &str,
         policy: &Map<String, Value>,
-        is_replacement: bool,
+        predecessor: Option<&str>,
         service: &Service,
     ) -> client::Result<Option<Self>> {
         let Some(host_data) = policy.get(HOST_DATA) else {
@@ -40,22 +42,22 @@ impl GeneratedRoom {
         if !policy.contains_key(LAUNCH_MEASUREMENT) {
             return Ok(None);
         }
-        // Elsewhere, host data that cannot be recomputed usually belongs to an earlier anchor, which is still valid.
-        if !is_replacement {
-            return Ok(Some(Self::Current));
-        }
         let accepted = host_data
             .as_array()
             .map_or(std::slice::from_ref(host_data), Vec::as_slice);
-        let bindings = guest_bindings(contract, service).await?;
-        let is_bound = bindings
-            .iter()
-            .any(|binding| accepted.iter().any(|value| *value == binding.host_data));
-        Ok(Some(if is_bound {
-            Self::Current
-        } else {
-            Self::BoundToOtherContract
-        }))
+        let is_accepted = |binding: &GuestBinding| accepted.iter().any(|value| *value == binding.host_data);
+        if guest_bindings(contract, service).await?.iter().any(is_accepted) {
+            return Ok(Some(Self::Current));
+        }
+        let Some(predecessor) = predecessor else {
+            return Ok(None);
+        };
+        Ok(Some(
+            match guest_bindings(predecessor, service).await?.iter().any(is_accepted) {
+                true => Self::BoundToPredecessor,
+                false => Self::Unrecognised,
+            },
+        ))
     }
 }
 

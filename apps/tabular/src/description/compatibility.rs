@@ -8,7 +8,7 @@ impl Table {
     pub fn version_notice(&self) -> Option<String> {
         Some(format!(
             "The description keeps {}. The clean room and the other parties need a version of cgs that supports \
-             people_3 to use this table.",
+             these settings to use this table.",
             self.people_3_settings()?
         ))
     }
@@ -17,7 +17,7 @@ impl Table {
     #[must_use]
     pub fn version_warning(&self) -> Option<String> {
         Some(format!(
-            "The description keeps {}, but the service or this contract's query engine does not support people_3 yet. \
+            "The description keeps {}, but the service or this contract's query engine does not support that yet. \
              An older engine cannot answer queries with this description. Upgrade first, or leave these settings \
              off and add them later in a wider version.",
             self.people_3_settings()?

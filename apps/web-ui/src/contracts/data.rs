@@ -1,11 +1,12 @@
 //! A contract's Data tab: the parties' tables and data sets, and the one way to add data that suits the contract.
 
 use askama::{Template, filters::Safe};
+use client::ContractState;
 use http::StatusCode;
 use serde::Deserialize;
 use workflows::{CurrentText, purpose::is_for_queries};
 
-use super::{data_sets, header, secrets::SecretRow};
+use super::{data_sets, header, in_force, policy_notice, secrets::SecretRow};
 use crate::{
     context::PageContext,
     contract_tabs::Tab,
@@ -38,6 +39,7 @@ struct DataPage<'a> {
     is_replaced: bool,
     /// Whether the attestation policy admits any clean room.
     has_policy: bool,
+    policy_notice: Safe<String>,
     /// The risks that apply to a new key.
     risks: Safe<String>,
     host: HostPermission,
@@ -67,14 +69,21 @@ pub(super) async fn page(visit: &PageContext, now: &CurrentText, notice: &DataNo
         service.policy_status(id),
         service.secrets(id)
     )?;
-    let (tables, data_sets, own, risks, host) = tokio::join!(
+    let (tables, data_sets, own, risks, host, outputs) = tokio::join!(
         tables::sections(visit, id, status.as_ref()),
         data_sets::section(visit, now),
         provide::own_data(visit, id, &secrets),
         deposit_notice(visit, id),
-        HostPermission::for_page(service, id, now.state, &policy)
+        HostPermission::for_page(service, id, now.state, &policy),
+        async {
+            match now.state {
+                ContractState::Accepted => in_force::outputs(service, now).await.ok(),
+                _ => Some(Vec::new()),
+            }
+        }
     );
-    let tables = tables?;
+    // The page must still let an owner remove its other data.
+    let tables = tables.unwrap_or_else(|_| TableSections::unavailable());
     let secret_id = |name: &str| format!("{}_{name}", visit.session.member_id().unwrap_or_default());
     let is_stored = |name: &&str| secrets.contains(&secret_id(name));
     let stored = notice.stored.as_deref().filter(is_stored);
@@ -90,6 +99,7 @@ pub(super) async fn page(visit: &PageContext, now: &CurrentText, notice: &DataNo
         is_member: crate::proposals::create::require_membership(visit).is_ok(),
         is_replaced: status.is_some_and(|status| status.replaced_by.is_some()),
         has_policy: !policy.present.claims.is_empty(),
+        policy_notice: policy_notice::html(visit, id, &policy, outputs.as_deref(), usize::MAX)?,
         risks: risks?,
         host: host?,
         secrets: SecretRow::first_rows(&secrets, &visit.names),

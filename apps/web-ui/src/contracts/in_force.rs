@@ -33,7 +33,7 @@ pub(super) struct RulesInForce {
 const OUTPUTS: [(&str, &str); 2] = [("logging", "logs"), ("telemetry", "telemetry")];
 
 /// Returns the outputs other than results, such as `logs`, that may leave an accepted contract's clean rooms.
-async fn outputs(service: &Service, now: &CurrentText) -> client::Result<Vec<String>> {
+pub(super) async fn outputs(service: &Service, now: &CurrentText) -> client::Result<Vec<String>> {
     let [logging, telemetry] = OUTPUTS;
     let (logs, numbers) = tokio::join!(
         service.contract_option(&now.id, logging.0),
@@ -64,6 +64,10 @@ pub(super) fn obstacle(status: Option<&TermsStatus>, withdrawn: &[String]) -> Op
     }))
 }
 
+fn note_subject(contract: &str) -> String {
+    format!("in-force/{contract}")
+}
+
 impl RulesInForce {
     /// Returns the rules with the deployment, or `None` if the contract is not accepted.
     pub(super) async fn read(
@@ -90,11 +94,15 @@ impl RulesInForce {
     /// Returns page sections that describe what changed since the viewer last looked, and records the current state as
     /// seen.
     pub(super) fn changes(&self, contract: &str, visit: &PageContext) -> Result<Vec<ChangeSection>> {
-        let thing = format!("in-force/{contract}");
-        match shown::track_recent_change(visit.site.agent(), visit.service(), &thing, self) {
+        match shown::track_recent_change(visit.site.agent(), visit.service(), &note_subject(contract), self) {
             Some(before) => self.changes_since(before, contract, visit),
             None => Ok(Vec::new()),
         }
+    }
+
+    /// Returns whether [`Self::changes`] would show anything. No change counts as seen afterwards.
+    pub(super) fn have_changed(&self, contract: &str, visit: &PageContext) -> bool {
+        shown::has_recent_change(visit.site.agent(), visit.service(), &note_subject(contract), self)
     }
 
     fn changes_since(&self, before: Self, contract: &str, visit: &PageContext) -> Result<Vec<ChangeSection>> {

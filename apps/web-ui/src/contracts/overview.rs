@@ -2,12 +2,13 @@
 //! answers and runs are left.
 
 use askama::{Template, filters::Safe};
-use client::{PolicyStatus, TermsStatus};
+use client::TermsStatus;
 use workflows::CurrentText;
 
 use super::{
     header,
     in_force::{self, RulesInForce},
+    policy_notice,
 };
 use crate::{
     checklist,
@@ -34,6 +35,7 @@ struct OverviewPage<'a> {
     obstacle: Option<Safe<String>>,
     /// Whether the terms, policy or deployment have changed since the viewer last looked.
     has_changed: bool,
+    policy_notice: Safe<String>,
     host: HostPermission,
     tasks: Safe<String>,
     consent: consent::ConsentSection,
@@ -69,39 +71,30 @@ pub(super) async fn page(visit: &PageContext, now: &CurrentText) -> Result {
     let view = ContractContext::new(visit, contract);
     let (status, policy) = tokio::try_join!(terms::status(service, contract), service.policy_status(contract))?;
     let status = status.as_ref();
-    let (tasks, consent, results, allowances, has_changed) = tokio::join!(
+    let (tasks, consent, results, allowances, rules) = tokio::join!(
         checklist::panel(visit, contract),
         consent::on_overview(view),
         results::latest(view),
         allowances(visit, contract, status),
-        have_rules_changed(visit, now, status, &policy)
+        RulesInForce::read(service, now, status, &policy)
     );
     let consent = consent?;
+    let rules = rules.ok().flatten().map(|(rules, _)| rules);
+    let outputs = rules.as_ref().map(|rules| rules.outputs.as_slice());
     let unavailable = || Some(Safe("<p>The results could not be loaded.</p>".to_owned()));
     Ok(page::page(&OverviewPage {
         frame: visit.frame(Section::Contracts),
         header: header::html(now, Tab::Overview)?,
         contract,
         obstacle: in_force::obstacle(status, &consent.withdrawn),
-        has_changed: has_changed?,
+        has_changed: rules.as_ref().is_some_and(|rules| rules.have_changed(contract, visit)),
+        policy_notice: policy_notice::html(visit, contract, &policy, outputs, 1)?,
         host: HostPermission::for_page(service, contract, now.state, &policy).await?,
         tasks: tasks?,
         consent,
         results: results.unwrap_or_else(|_| unavailable()),
         allowances: allowances.unwrap_or_default(),
     }))
-}
-
-async fn have_rules_changed(
-    visit: &PageContext,
-    now: &CurrentText,
-    status: Option<&TermsStatus>,
-    policy: &PolicyStatus,
-) -> Result<bool> {
-    Ok(match RulesInForce::read(visit.service(), now, status, policy).await? {
-        Some((rules, _)) => !rules.changes(&now.id, visit)?.is_empty(),
-        None => false,
-    })
 }
 
 async fn allowances(visit: &PageContext, contract: &str, status: Option<&TermsStatus>) -> Result<Vec<Allowance>> {

@@ -8,7 +8,6 @@ use axum::{
     response::IntoResponse as _,
 };
 use client::{CleanRoomResult, Question, QuestionState, ResultState, ResultTerms, Service};
-use futures_util::future::try_join_all;
 use http::{HeaderName, HeaderValue, StatusCode};
 use workflows::{TextKind, answers::explain_start_failure, jobs::Run};
 
@@ -117,20 +116,12 @@ pub(crate) async fn result_titles(view: ContractContext<'_>, ids: &[&str]) -> Re
         return Ok(BTreeMap::new());
     }
     let service = view.service();
-    let (newest, approved) = tokio::join!(
-        service.newest_questions(view.contract, ids.len(), None),
+    let (questions, approved) = tokio::join!(
+        service.questions_with_ids(view.contract, ids),
         super::catalog::analyses(service, view.contract)
     );
-    let newest = super::default_if_missing(newest)?;
+    let questions = super::default_if_missing(questions)?;
     let approved = approved?;
-    let mut questions = newest.items;
-    if newest.next.is_some() {
-        let older = ids
-            .iter()
-            .filter(|id| !questions.iter().any(|question| question.id == **id));
-        let older: Vec<_> = older.map(|id| service.question(view.contract, id)).collect();
-        questions.extend(try_join_all(older).await?.into_iter().flatten());
-    }
     let title = |question: &Question| {
         let analysis = approved.iter().find(|entry| entry.document == question.analysis);
         let title = runs::headline_of(view.contract, question)

@@ -51,6 +51,19 @@ where
         .map(|(before, _)| before)
 }
 
+/// Returns whether [`track_recent_change`] would return a state, for a page that does not show `now`. It records `now`
+/// only as the first state, with which later ones are compared.
+pub(crate) fn has_recent_change<T>(agent: &Agent, service: &Service, thing: &str, now: &T) -> bool
+where
+    T: Clone + PartialEq + Serialize + DeserializeOwned,
+{
+    let Some((_, age)) = previous_state(agent, service, thing, now) else {
+        mark_shown(agent, service, thing, now.clone());
+        return false;
+    };
+    age < HIGHLIGHT_SECONDS
+}
+
 /// Records that the viewer has been shown the state `now`.
 pub(crate) fn mark_shown<T>(agent: &Agent, service: &Service, thing: &str, now: T)
 where

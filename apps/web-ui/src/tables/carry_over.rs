@@ -8,6 +8,7 @@ use workflows::{TextKind, tables::CarryOver};
 
 use crate::{
     context::PageContext,
+    contract_tabs::Tab,
     error_page::{Refusal, Result},
     form::{Form, check_seen, seen, value_of},
     page::{redirect_to, render},
@@ -20,6 +21,7 @@ use crate::{
 #[template(path = "tables/carry_over.html")]
 struct CarryOverForm<'a> {
     form_token: &'a str,
+    contract: &'a str,
     address: &'a str,
     plan: &'a CarryOver,
     seen: &'a str,
@@ -56,6 +58,7 @@ pub(super) async fn form(visit: &PageContext, contract: &str) -> Result<FormSect
     let seen = seen(&content(&plan));
     let form = CarryOverForm {
         form_token: visit.site.form_token(),
+        contract,
         address: &address,
         plan: &plan,
         seen: &seen,

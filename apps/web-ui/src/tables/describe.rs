@@ -119,7 +119,7 @@ impl DescriptionPreview {
             columns: summary::columns(table),
             seen,
             doubts,
-            notice: table.version_notice().as_deref().map(without_language),
+            notice: table.version_notice(),
             report,
             document: serde_json::to_string_pretty(&document).unwrap_or_default(),
         }
@@ -129,16 +129,10 @@ impl DescriptionPreview {
     pub(super) fn for_engine(mut self, table: &Table, has_people_3: bool) -> Self {
         if !has_people_3 {
             self.notice = None;
-            self.doubts
-                .extend(table.version_warning().as_deref().map(without_language));
+            self.doubts.extend(table.version_warning());
         }
         self
     }
-}
-
-/// Rewords a note on compatibility that names the version of the query language, which no page explains.
-fn without_language(note: &str) -> String {
-    note.replace("people_3", "these settings")
 }
 
 /// Accepts an uploaded file and redirects to the form for describing it.
@@ -282,7 +276,7 @@ impl<'a> DescriptionDraft<'a> {
                 let report = dry_run_conversion(&self.file, &table).await?;
                 let mut doubts = self.fields.doubts();
                 let withheld = self.guess.notes.iter().find(|note| **note == TableWarning::OlderEngine);
-                doubts.extend(withheld.map(|note| without_language(&note.to_string())));
+                doubts.extend(withheld.map(|note| note.to_string()));
                 report
                     .map(|report| DescriptionPreview::new(&table, self.digest(&table), doubts, report))
                     .map(|preview| preview.for_engine(&table, self.has_people_3))

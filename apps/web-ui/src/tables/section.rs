@@ -22,6 +22,20 @@ pub(crate) struct TableSections {
     pub(crate) upload: FormSection,
     /// Whether the contract has tables, or the viewer can carry some over.
     pub(crate) has_any: bool,
+    /// Why `upload` is empty.
+    pub(crate) obstacle: &'static str,
+}
+
+impl TableSections {
+    /// Returns the parts for a contract whose tables could not be read.
+    pub(crate) fn unavailable() -> Self {
+        Self {
+            list: FormSection::new("<p>The tables could not be loaded.</p>".to_owned(), []),
+            has_any: true,
+            obstacle: "Reload this page to add a table.",
+            ..Self::default()
+        }
+    }
 }
 
 #[derive(Template)]
@@ -67,7 +81,17 @@ pub(crate) async fn sections(
 ) -> Result<TableSections> {
     let terms = status.map(workflows::terms::in_force).unwrap_or_default();
     if terms.budgets.is_empty() || terms.results.is_none() {
-        return Ok(TableSections::default());
+        let obstacle = match status {
+            None => "The parties can add tables once the contract is in force.",
+            Some(_) => {
+                "Queries need terms with a privacy budget, reviewers and recipients. To add them, draft a new version \
+                 under Agreement."
+            }
+        };
+        return Ok(TableSections {
+            obstacle,
+            ..TableSections::default()
+        });
     }
     let successor = status.and_then(|status| status.replaced_by.as_deref());
     let is_party = crate::proposals::create::require_membership(visit).is_ok()
@@ -93,6 +117,7 @@ pub(crate) async fn sections(
         folder: folder(visit),
     };
     Ok(TableSections {
+        obstacle: "Only the contract's parties can add tables.",
         has_any: !list.tables.is_empty() || !list.carry_over.0.trim().is_empty(),
         list: FormSection::new(render(&list)?, carry_over.actions.clone()),
         upload: match can_add {

@@ -83,8 +83,9 @@ impl Progress {
                     None => Ok(None),
                 }
             };
-            let (policy, is_replacement) = (progress.policy.clone(), progress.terms.replaces.is_some());
-            let deployment = Box::pin(GeneratedRoom::read(id, &policy, is_replacement, service));
+            let policy = progress.policy.clone();
+            let predecessor = progress.terms.replaces.clone();
+            let deployment = Box::pin(GeneratedRoom::read(id, &policy, predecessor.as_deref(), service));
             let (vote, deployment, ()) = tokio::try_join!(vote, deployment, Box::pin(progress.read_activity(service)))?;
             progress.deployment = deployment;
             progress.vote = vote;

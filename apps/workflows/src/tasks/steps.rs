@@ -162,9 +162,9 @@ fn policy(progress: &Progress, names: &Names) -> Step {
         Some(GeneratedRoom::TrustsOtherKey) => {
             Some("Its deployment does not trust the current service certificate, so generate it again")
         }
-        // A key release shows that some clean room meets the policy after all.
-        Some(GeneratedRoom::BoundToOtherContract) if !progress.has_released_keys => {
-            Some("Its guest image is not bound to this replacement, so generate the clean room again")
+        // A key release shows that another clean room meets the policy.
+        Some(GeneratedRoom::BoundToPredecessor) if !progress.has_released_keys => {
+            Some("Its guest image is bound to the replaced contract, so generate the clean room again")
         }
         _ => None,
     };
@@ -173,6 +173,9 @@ fn policy(progress: &Progress, names: &Names) -> Step {
         return kind.open(summary, Some(task));
     }
     match operators(progress).as_slice() {
+        [] if progress.deployment == Some(GeneratedRoom::Unrecognised) && !progress.has_released_keys => {
+            kind.done("Agreed. If it admits a cgs guest image, that clean room must be generated for this replacement")
+        }
         [] => kind.done("Agreed"),
         operators => kind.done(format!(
             "Admits a trusted host, where {} can read the data",
@@ -304,7 +307,7 @@ fn clean_room(progress: &Progress, names: &Names) -> Step {
 fn run_clean_room(jobs: Option<JobTask>, progress: &Progress) -> TaskAction {
     TaskAction::RunCleanRoom {
         trusted_host: progress.needs_trusted_host(),
-        is_generated: progress.deployment.is_some() && operators(progress).is_empty(),
+        is_generated: progress.deployment == Some(GeneratedRoom::Current) && operators(progress).is_empty(),
         answers: progress.is_for_queries() && jobs.is_none(),
         has_purpose: progress.purpose
             == Some(if jobs.is_some() {

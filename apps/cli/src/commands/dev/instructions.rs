@@ -94,7 +94,7 @@ impl Instructions<'_> {
                 "{}Each party can also do all of this in its own web UI:\n\n{}\n\
                  Jobs with `--store host` write their encrypted outputs to {}\n",
                 jobs::first_steps(contract, setup.inputs, self.profiles),
-                self.links("#jobs"),
+                self.links("/analyses"),
                 shell_path(setup.outputs)
             );
         }
@@ -110,10 +110,10 @@ impl Instructions<'_> {
     }
 
     /// Returns one line for each party, with the address of the contract's page and then `fragment`.
-    fn links(&self, fragment: &str) -> String {
+    fn links(&self, tab: &str) -> String {
         let contract = self.contract;
         let link = |(party, address): &(&str, SocketAddr)| {
-            format!("    {party}: http://{address}/ui/contracts/{contract}{fragment}\n")
+            format!("    {party}: http://{address}/ui/contracts/{contract}{tab}\n")
         };
         self.agents.iter().map(link).collect()
     }
