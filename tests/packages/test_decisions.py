@@ -7,7 +7,8 @@ import re
 from dataclasses import dataclass
 from http.cookiejar import CookieJar
 from typing import TYPE_CHECKING
-from urllib.request import HTTPCookieProcessor, ProxyHandler, build_opener
+from urllib.parse import urlencode
+from urllib.request import HTTPCookieProcessor, ProxyHandler, Request, build_opener
 
 from organisations import CLAIMS, HOST, PATIENTS, Organisation, partners
 
@@ -104,8 +105,17 @@ class Browser:
 
     def read(self, path: str) -> str:
         """Returns a page's text."""
-        page = self.opener.open(self.origin + path).read().decode()
-        return html.unescape(re.sub(r"<[^>]*>", "", page))
+        return html.unescape(re.sub(r"<[^>]*>", "", self.source(path)))
+
+    def source(self, path: str) -> str:
+        return self.opener.open(self.origin + path).read().decode()
+
+    def submit(self, path: str, step: str) -> None:
+        """Submits the hidden fields of the page's form whose address ends in `step`."""
+        [(address, form)] = re.findall(rf'action="([^"]*/{step})">(.*?)</form>', self.source(path), re.DOTALL)
+        hidden = re.findall(r'type="hidden" name="(\w+)" value="([^"]*)"', form)
+        body = urlencode({name: html.unescape(value) for name, value in hidden}).encode()
+        self.opener.open(Request(self.origin + address, body, {"Origin": self.origin}))
 
 
 def normalised(text: str) -> str:
@@ -168,6 +178,31 @@ def test_terminal_and_web_ui_show_the_same_facts(tmp_path: Path) -> None:
             if "amend" not in decision.commands[0][1]:
                 everybody["birch"].type("cgs review")
         assert not missing, "\n".join(missing)
+
+
+def test_owner_carries_a_job_over_in_the_web_ui(tmp_path: Path) -> None:
+    with partners(tmp_path) as everybody:
+        everybody.found("ada", "birch")
+        ada, birch = everybody["ada"], everybody["birch"]
+        (ada.home / "patients.csv").write_text(PATIENTS)
+        (ada.home / "count.sql").write_text("SELECT count(*) FROM patients\n")
+        everybody.propose("study", "jobs")
+        for owner in (ada, birch):
+            owner.type("cgs review")
+        ada.run("cgs data provide study patients.csv --allow-trusted-host")
+        ada.run("cgs job propose study count.sql --runs 3 --vote")
+        everybody[HOST].run("cgs contract amend study --file text.md --until 2099-01-01 --vote")
+        for owner in (ada, birch):
+            [vote] = re.findall(r"^to approve: (.*)$", owner.run("cgs review"), re.MULTILINE)
+            owner.run(vote)
+
+        browser = Browser(ada)
+        [link] = re.findall(r'href="([^"]*carry=count)"', browser.source("/ui/contracts/study-2"))
+        assert link in browser.source("/ui")
+        shown = browser.read(link)
+        assert "approved under study" in shown and "SELECT count(*) FROM patients" in shown
+        browser.submit(link, "propose-job")
+        assert "Awaiting your approval" in browser.read(link)
 
 
 def test_rejected_contract_is_revised_after_a_restart(tmp_path: Path) -> None:

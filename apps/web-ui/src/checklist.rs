@@ -132,9 +132,10 @@ pub(crate) fn task_url(task: &Task, contract: &str) -> String {
             ..
         } => TextKind::UserDocument.address(document),
         TaskAction::CarryOver {
-            kind: CarriedKind::Job, ..
-        }
-        | TaskAction::Query { .. } => Tab::Analyses.url(contract),
+            kind: CarriedKind::Job,
+            name,
+        } => crate::jobs::urls::carry_over(contract, name),
+        TaskAction::Query { .. } => Tab::Analyses.url(contract),
         TaskAction::ProposePolicy => section(Tab::Agreement, "policy"),
         TaskAction::CarryOver { .. }
         | TaskAction::ProvideData { .. }
@@ -161,9 +162,6 @@ fn terminal_command(task: &Task) -> Option<&'static str> {
             jobs: Some(JobTask::StartRunner),
             ..
         } => Some("cgs room run --jobs"),
-        TaskAction::CarryOver {
-            kind: CarriedKind::Job, ..
-        } => Some("cgs review"),
         _ => None,
     }
 }

@@ -8,7 +8,7 @@ use axum::extract::{Path, Query};
 use http::StatusCode;
 use serde::Deserialize;
 use serde_json::Value;
-use workflows::jobs::{ApprovalFacts, Catalogue, JobDefinition, NewJob};
+use workflows::jobs::{ApprovalFacts, CarriedJob, Catalogue, JobDefinition, NewJob};
 
 use super::{
     approval::find_version,
@@ -64,10 +64,15 @@ struct PreviewPage<'a> {
 pub(super) struct NewJobQuery {
     /// ID of the document with the version that fills in the form.
     after: Option<String>,
+    /// Name of a job to copy from the contract that this one has replaced.
+    carry: Option<String>,
 }
 
 /// Shows the form for a new job, or for the next version of a job.
 pub(super) async fn show(visit: PageContext, Path(contract): Path<String>, Query(query): Query<NewJobQuery>) -> Result {
+    if let Some(name) = &query.carry {
+        return preview_carried(&visit, &contract, name).await;
+    }
     let previous = match &query.after {
         Some(document) => Some(find_version(&visit, &contract, document).await?),
         None => None,
@@ -83,6 +88,16 @@ pub(super) async fn show(visit: PageContext, Path(contract): Path<String>, Query
         problem: None,
         form: JobForm::html(&visit, &contract, &fields).await?,
     }))
+}
+
+/// Shows the copy of a replaced contract's job. Once it has been proposed, the contract's jobs list it.
+async fn preview_carried(visit: &PageContext, contract: &str, name: &str) -> Result {
+    let jobs = Box::pin(CarriedJob::read_all(visit.service(), contract)).await?;
+    let Some(CarriedJob { from, job }) = jobs.iter().find(|carried| carried.job.name == name) else {
+        return Ok(redirect_to(&urls::tab(contract)));
+    };
+    let note = format!("This job was approved under {from}. The copy has this contract's reviewers and recipients.");
+    preview(visit, job, &[note]).await
 }
 
 /// Checks the form without writing anything. Shows the job, or else the form with the problem.

@@ -25,6 +25,11 @@ pub(crate) fn next_version(version: &JobVersion) -> String {
     format!("{}?after={}", new_job(&version.contract), segment(&version.document.id))
 }
 
+/// Returns the URL of the page that proposes a job of the replaced contract again.
+pub(crate) fn carry_over(contract: &str, name: &str) -> String {
+    format!("{}?carry={}", new_job(contract), segment(name))
+}
+
 /// Returns the URL of the page with a version's script, on which its owners approve it.
 pub(crate) fn approval(document: &str) -> String {
     TextKind::UserDocument.address(document)
