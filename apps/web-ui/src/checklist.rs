@@ -53,18 +53,19 @@ fn done_steps(checklist: &Checklist) -> usize {
     checklist.steps.iter().filter(|step| step.is_done).count()
 }
 
-/// Renders a contract's tasks as a panel of the Overview tab.
-pub(crate) async fn panel(context: &PartContext, contract: &str) -> Result<Safe<String>> {
-    html(context, contract, true).await
+/// Renders a contract's tasks as a panel of the Overview tab. `undelivered` are the member's tables whose latest file
+/// no clean room has read.
+pub(crate) async fn panel(context: &PartContext, contract: &str, undelivered: &[String]) -> Result<Safe<String>> {
+    html(context, contract, undelivered, true).await
 }
 
 /// Renders the tasks of a contract that is not accepted yet, as a section below its text.
 pub(crate) async fn section(context: &PartContext, contract: &str) -> Result<Safe<String>> {
-    html(context, contract, false).await
+    html(context, contract, &[], false).await
 }
 
 /// The page can also hold the consent switch, so it must load even if the tasks cannot.
-async fn html(context: &PartContext, contract: &str, is_panel: bool) -> Result<Safe<String>> {
+async fn html(context: &PartContext, contract: &str, undelivered: &[String], is_panel: bool) -> Result<Safe<String>> {
     let me = context.session.member_id().unwrap_or_default();
     let checklist = Checklist::read(context.service(), contract, &context.members, &context.names).await;
     let checklist = checklist.inspect_err(|why| tracing::warn!(%why, "failed to read a contract's checklist"));
@@ -78,9 +79,15 @@ async fn html(context: &PartContext, contract: &str, is_panel: bool) -> Result<S
             .unwrap_or_default(),
         false => Vec::new(),
     };
+    let mut own = task_rows(&own, &analyses, contract);
+    own.extend(undelivered.iter().map(|table| TaskRow {
+        text: RichText::from_text("Check that the clean room has your latest file for ").add_name(table),
+        address: format!("{}/tables/{}", Tab::Overview.url(contract), segment(table)),
+        command: None,
+    }));
     Ok(Safe(render(&ChecklistSection {
         checklist: checklist.as_ref().ok(),
-        own: task_rows(&own, &analyses, contract),
+        own,
         awaited: others.first().copied(),
         is_panel,
     })?))

@@ -103,7 +103,12 @@ pub(crate) async fn no_such_page() -> Refusal {
 const STACK_LOCATION_MARKER: &str = "(public:ccf.gov.constitution";
 
 /// Service error codes and their user-facing messages.
-const CODE_MESSAGES: [(&str, &str); 3] = [
+const CODE_MESSAGES: [(&str, &str); 4] = [
+    (
+        "ContractDisabled",
+        "A party has withdrawn its consent to this contract or to a later version of it. Until that party gives consent \
+         again, nothing runs and no result can be opened.",
+    ),
     (
         "VoteAlreadyExists",
         "You have already voted on this proposal, and a signed vote cannot be changed.",

@@ -15,7 +15,7 @@ use serde::Deserialize;
 use serde_json::Value;
 use workflows::{
     decisions::Subject,
-    tasks::{Agenda, ListedTask},
+    tasks::{Agenda, ListedTask, is_notice},
 };
 
 use crate::{
@@ -88,6 +88,8 @@ const MAX_RECENT_PROPOSALS: usize = 1000;
 struct InboxLists {
     /// The introduction shown when no proposal is displayed at the top of the inbox.
     headline: Option<Headline>,
+    /// Whether the headline only informs the viewer, as a released result does.
+    is_notice_first: bool,
     /// Pending items other than the proposal shown at the top.
     waiting: Vec<InboxRow>,
     /// Number of pending items omitted from the list.
@@ -150,7 +152,8 @@ async fn poll_lists(
 }
 
 impl InboxLists {
-    /// Adds the reminders. The next step in a contract heads an inbox that has nothing else to ask for.
+    /// Adds the reminders. The next step in a contract heads an inbox that has nothing else to ask for, and a
+    /// carry-over comes before a notice.
     fn with_reminders(mut self, agenda: &Agenda, inbox: &client::Inbox) -> Self {
         // The inbox has its own rows for these decisions, and a portal leaves out those that wait for a colleague.
         let is_reminder =
@@ -166,6 +169,13 @@ impl InboxLists {
             .collect();
         if matches!(self.headline, Some(Headline::Nothing)) && reminders.iter().any(|next| next.contract.is_some()) {
             self.headline = Some(Headline::First(self.steps.remove(0)));
+        }
+        let is_carry_over = |listed: &&ListedTask| matches!(listed.task.action.subject(), Some(Subject::CarryOver(..)));
+        if let Some(Headline::First(first)) = &mut self.headline
+            && self.is_notice_first
+            && let Some(at) = reminders.iter().take(self.steps.len()).position(is_carry_over)
+        {
+            self.waiting.insert(0, std::mem::replace(first, self.steps.remove(at)));
         }
         self
     }
@@ -215,10 +225,11 @@ impl InboxLists {
             .collect::<Result<Vec<ProposalDetails>, _>>()?;
         let (open, closed): (Vec<ProposalDetails>, Vec<ProposalDetails>) =
             loaded.into_iter().partition(|details| details.proposal.is_open());
-        let others: Vec<&InboxItem> = items
+        let mut others: Vec<&InboxItem> = items
             .iter()
             .filter(|item| item.kind != InboxKind::Proposal || Some(item.id.as_str()) != shown)
             .collect();
+        others.sort_by_key(|item| is_notice(item));
         let more = others.len().saturating_sub(MAX_WAITING);
         let listed = others.into_iter().take(MAX_WAITING).collect::<Vec<_>>();
         let mut waiting: Vec<InboxRow> = [ApprovalStage::Confirm, ApprovalStage::Ended]
@@ -244,6 +255,7 @@ impl InboxLists {
         };
         Ok(Self {
             headline,
+            is_notice_first: shown.is_none() && errands == 0 && listed.first().is_some_and(|item| is_notice(item)),
             waiting,
             more,
             asked: [ApprovalStage::Signed, ApprovalStage::Asked]

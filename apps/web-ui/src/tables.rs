@@ -41,6 +41,7 @@ use crate::{
     user::{ApprovalPage, FormAction, approval_page},
 };
 use delivery::{Destination, FileStatus};
+pub(crate) use owner_view::undelivered_tables;
 use owner_view::{OwnerView, WaitingFile};
 use problem::Problem;
 pub(crate) use section::{TableSections, sections};

@@ -3,7 +3,9 @@
 use askama::filters::Safe;
 use client::{LogEntry, Names, ReleaseDetails};
 use protocol::owner_access::{RENEWAL_KIND, describe_access};
+use serde::Deserialize as _;
 use serde_json::Value;
+use workflows::execution::ExecutionEvent;
 use workflows::log;
 
 use crate::text::{self, escape};
@@ -121,7 +123,18 @@ pub(super) fn event(data: &Value) -> LogPhrase {
         (ready, _) if ready.get("ready").is_some_and(|ready| ready == "jobs") => {
             return LogPhrase::Fact("reported that it is ready for jobs".into());
         }
-        (other, _) => other.to_string(),
+        (other, _) => match ExecutionEvent::deserialize(other) {
+            Ok(ExecutionEvent::Started { workload }) => format!("starting {workload}"),
+            Ok(ExecutionEvent::Ended {
+                exit_code: Some(code), ..
+            }) => {
+                return LogPhrase::Fact(format!("reported that its workload exited with code {code}"));
+            }
+            Ok(ExecutionEvent::Ended { .. }) => {
+                return LogPhrase::Fact("reported that its workload was stopped".into());
+            }
+            Err(_) => other.to_string(),
+        },
     };
     LogPhrase::Quoted(shortened(&text))
 }
@@ -195,6 +208,8 @@ mod tests {
             event(&json!({"source": "x", "message": "done"})),
             LogPhrase::Quoted("done".into())
         );
+        let started = json!({"execution": "started", "workload": "the query engine"});
+        assert_eq!(event(&started), LogPhrase::Quoted("starting the query engine".into()));
         assert_eq!(event(&json!({"rows": 2})), LogPhrase::Quoted(r#"{"rows":2}"#.into()));
         let LogPhrase::Quoted(long) = event(&json!("ü".repeat(2 * MAX_CHARS))) else {
             panic!("not quoted")

@@ -19,7 +19,7 @@ use crate::{
     host_permission::HostPermission,
     jobs,
     page::{self, PageLayout, Section},
-    questions, results, terms,
+    questions, results, tables, terms,
 };
 
 /// Maximum number of analyses and jobs whose remaining uses are listed.
@@ -72,7 +72,7 @@ pub(super) async fn page(visit: &PageContext, now: &CurrentText) -> Result {
     let (status, policy) = tokio::try_join!(terms::status(service, contract), service.policy_status(contract))?;
     let status = status.as_ref();
     let (tasks, consent, results, allowances, rules) = tokio::join!(
-        checklist::panel(visit, contract),
+        async { checklist::panel(visit, contract, &tables::undelivered_tables(visit, contract).await).await },
         consent::on_overview(view),
         results::latest(view),
         allowances(visit, contract, status),

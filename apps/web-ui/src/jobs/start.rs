@@ -220,7 +220,7 @@ async fn obstacle(context: &PartContext, version: &JobVersion) -> client::Result
     let is_me = |id: &String| context.session.member_id() == Some(id);
     let askers = version.definition.askers.as_deref();
     Ok(if terms.replaced_by.is_some() {
-        Some("This job cannot run, because its contract has been replaced. Propose the job in the new contract.".into())
+        Some("This job cannot run, because its contract has been replaced. Its owners can carry it over on the new contract's Overview.".into())
     } else if !consent.disabled_by.is_empty() {
         let who = names(&consent.disabled_by);
         Some(format!(

@@ -10,6 +10,7 @@ use askama::{Template, filters::Safe};
 use client::{ClientError, Names, Service, Write};
 use protocol::tables::CONTRACT_TERMS;
 use serde_json::Value;
+use workflows::terms::comparison::TermChange;
 use workflows::{check::ProposalFinding, decisions::ProposalDecision, purpose::Purpose, terms::comparison::pair_up};
 
 use super::details::ProposalDetails;
@@ -74,7 +75,7 @@ pub(crate) async fn parts(details: &ProposalDetails, visit: &PageContext) -> Res
     let meaning = meaning?;
     let is_explained = meaning.as_ref().is_some_and(|meaning| meaning.is_complete);
     let decision = decision?;
-    let mut parts: Vec<ChangeSection> = decision.iter().filter_map(removed_terms).collect();
+    let mut parts: Vec<ChangeSection> = decision.iter().flat_map(changed_terms).collect();
     parts.extend(meaning.map(|meant| ChangeSection::new(meant.title, "", meant.html)));
     parts.extend(departures(details, service, names).await?);
     for text in &texts {
@@ -115,23 +116,27 @@ async fn decision(details: &ProposalDetails, visit: &PageContext) -> Result<Opti
     ))
 }
 
-/// Returns a section with the provisions that a replacement removes, if there are any.
-fn removed_terms(decision: &ProposalDecision) -> Option<ChangeSection> {
-    let changes = decision
-        .changes
-        .replacements
-        .iter()
-        .flat_map(|replacement| replacement.changes.iter().flatten());
-    let mut items = String::new();
-    for change in changes {
-        items.extend(
-            change
-                .removed
+/// Returns a section with the provisions that a replacement removes, and one with those that it adds.
+fn changed_terms(decision: &ProposalDecision) -> Vec<ChangeSection> {
+    let replacements = &decision.changes.replacements;
+    let section = |title, provisions: fn(&TermChange) -> &[String]| {
+        let changes = replacements
+            .iter()
+            .flat_map(|replacement| replacement.changes.iter().flatten());
+        let items = changes.flat_map(|change| {
+            let item = |provision| format!("<li>{}: {}</li>", escape(&change.label), escape(provision));
+            provisions(change)
                 .iter()
-                .map(|provision| format!("<li>{}: {}</li>", escape(&change.label), escape(provision))),
-        );
-    }
-    (!items.is_empty()).then(|| ChangeSection::new("No longer applies", "", Safe(format!("<ul>{items}</ul>"))))
+                .map(String::as_str)
+                .map(item)
+                .collect::<Vec<_>>()
+        });
+        let items: String = items.collect();
+        (!items.is_empty()).then(|| ChangeSection::new(title, "", Safe(format!("<ul>{items}</ul>"))))
+    };
+    let removed = section("No longer applies", |change| &change.removed);
+    let added = section("Newly applies", |change| &change.added);
+    removed.into_iter().chain(added).collect()
 }
 
 /// Returns a section with the warnings about a proposal's actions, if there are any.
@@ -208,6 +213,15 @@ async fn deployments(details: &ProposalDetails, service: &Service) -> Result<Vec
         Err(ClientError::Refused { .. }) => Vec::new(),
         plans => plans?,
     };
+    // A trusted host runs without a deployment, so the check could only report that there is none.
+    let needs_deployment = |plan: &deployment::Plan| {
+        plan.template.as_object().is_some_and(|template| !template.is_empty())
+            || plan
+                .policy
+                .keys()
+                .any(|claim| claim != attestation::TrustedOperator::CLAIM)
+    };
+    let is_wrong = |finding: &deployment::DeploymentFinding| finding.level == deployment::Level::Wrong;
     let part = |(_, found): (deployment::Plan, Vec<deployment::DeploymentFinding>)| {
         Ok(ChangeSection::new(
             "Deployment",
@@ -217,7 +231,7 @@ async fn deployments(details: &ProposalDetails, service: &Service) -> Result<Vec
     };
     plans
         .into_iter()
-        .filter(|(plan, _)| !plan.is_empty())
+        .filter(|(plan, found)| !plan.is_empty() && (needs_deployment(plan) || found.iter().any(is_wrong)))
         .map(part)
         .collect()
 }

@@ -79,6 +79,8 @@ struct OneResultPage<'a> {
     open_form: Option<String>,
     /// Whether the viewer's decision failed to be signed.
     is_refused: bool,
+    /// The reviewer's tables whose latest file no clean room has read.
+    undelivered: Vec<String>,
 }
 
 impl<'a> ReviewPanel<'a> {
@@ -258,9 +260,14 @@ impl<'a> OneResultPage<'a> {
         } else {
             None
         };
+        let undelivered = match question.is_some() && shown.awaits_me {
+            true => crate::tables::undelivered_tables(visit, view.contract).await,
+            false => Vec::new(),
+        };
         Ok(Self {
             frame: visit.frame(Section::Contracts),
             contract: view.contract,
+            undelivered,
             question,
             exports: answers.answer.as_ref().map(|_| answers.address.clone()),
             is_refused: answers.attempt.is_some(),
@@ -473,6 +480,7 @@ mod tests {
                 answers: FormSection::new(render(&answers).unwrap(), answers.actions()),
                 open_form: answers.open_form(),
                 is_refused: false,
+                undelivered: Vec::new(),
             };
             approval_page(StatusCode::OK, &page)
         });

@@ -3,8 +3,10 @@
 use askama::filters::Safe;
 use client::{InboxKind, Service};
 use operations::data::provide::ProvidedData;
+use workflows::tables::TableState;
 
 use super::{
+    TableRow,
     delivery::{Destination, FileStatus, is_delivered_by_owner, recorded},
     usage::OpenedFiles,
 };
@@ -115,6 +117,30 @@ pub(super) async fn is_undelivered(
     let status = FileStatus::new(Some(&data), &own_grant(service, contract, name).await?, agent);
     Ok(matches!(status, Some(FileStatus::DeliveredByOwner { .. }))
         && !is_read(service, contract, &data, opened).await?)
+}
+
+/// Returns the names of the member's tables for which [`is_undelivered`] holds. This is only advice, so errors are ignored.
+pub(crate) async fn undelivered_tables(visit: &PageContext, contract: &str) -> Vec<String> {
+    let service = visit.service();
+    let tables = catalog::tables(service, contract).await.unwrap_or_default();
+    let rows = tables.iter().map(|table| TableRow::new(contract, table, visit));
+    let own: Vec<TableRow> = rows
+        .filter(|row| row.is_mine && row.state == TableState::Available)
+        .collect();
+    let mut names = Vec::new();
+    if own.is_empty() {
+        return names;
+    }
+    let opened = OpenedFiles::read(service, contract).await;
+    for row in own {
+        if is_undelivered(visit, contract, &row.name, &opened)
+            .await
+            .unwrap_or(false)
+        {
+            names.push(row.name);
+        }
+    }
+    names
 }
 
 /// Returns whether a clean room has read the latest file that was encrypted on this machine.

@@ -198,6 +198,8 @@ fn web_ui_keeps_the_key_for_a_refresh_by_hand_but_not_for_a_wider_file() {
         let first_key = key_transaction(&me, "study");
         assert!(refresh("study").contains("which queries use until then"));
         assert_eq!(key_transaction(&me, "study"), first_key);
+        let overview = browser.get("/ui/contracts/study");
+        assert!(overview.contains("the clean room has your latest file"), "{overview}");
 
         publish(
             "/ui/contracts/study/tables/patients/wider",
@@ -212,7 +214,7 @@ fn web_ui_keeps_the_key_for_a_refresh_by_hand_but_not_for_a_wider_file() {
         assert!(
             browser
                 .get("/ui/contracts/study/data")
-                .contains("have ended and their answers are no longer available")
+                .contains("have ended. The parties can carry their tables")
         );
         let page = browser.get("/ui/contracts/study-2/data");
         let carry_over = page.split_once("/carry-over").unwrap().1;
