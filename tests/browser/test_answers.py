@@ -281,6 +281,33 @@ def test_two_parties_get_a_reviewed_answer(study: Study) -> None:
     expect(approved).to_be_hidden()
 
 
+def test_owner_is_warned_about_an_answer_from_its_previous_file(study: Study) -> None:
+    """Ada replaces her file, but does not deliver it to the folder that the clean room reads."""
+    ada = study.ada
+
+    def use_folder(summary: str, folder: str) -> None:
+        ada.goto(DATA)
+        ada.get_by_text(summary).click()
+        ada.get_by_label("Folder").fill(folder)
+        ada.get_by_role("button", name="Use this folder").click()
+
+    use_folder("Your encrypted files go to", "")
+    ada.goto(f"{CONTRACT}/tables/patients")
+    ada.get_by_label("Drop a CSV file here").set_input_files(study.directory / "patients.csv")
+    ada.get_by_role("button", name="Replace the file").click()
+    expect(ada.get_by_text("which queries use until then")).to_be_visible()
+    ada.goto(CONTRACT)
+    expect(ada.get_by_role("link", name="Check that the clean room has your latest file for patients")).to_be_visible()
+
+    open_analysis(study.birch)
+    study.birch.get_by_role("button", name="Sign: run this query").click()
+    study.birch.get_by_role("button", name="Sign: run this query again").click()
+    expect(study.birch.get_by_text("waiting for review by other parties")).to_be_visible(timeout=ANSWER_SECONDS * 1000)
+    open_first(ada, f"An answer needs your review: {TITLE}.")
+    expect(ada.get_by_text("No clean room has read your latest file for patients.")).to_be_visible()
+    use_folder("Choose a folder for your encrypted files", str(study.directory / "tables"))
+
+
 def test_a_trusted_host_needs_no_deployment(study: Study) -> None:
     page = study.ada
     page.goto(CONTRACT)

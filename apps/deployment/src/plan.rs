@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use attestation::policy::Kind;
 use client::{Action, ClientError, Service};
 use crypto::Certificate;
 use serde_json::{Map, Value};
@@ -31,6 +32,8 @@ pub struct Plan {
     pub contract: String,
     /// IDs of the open proposals that would produce this deployment. Empty for the accepted deployment.
     pub proposals: Vec<String>,
+    /// Whether the proposal has been accepted, and takes effect on a later date.
+    pub is_scheduled: bool,
     /// The contract's `data` field.
     pub data: Value,
     /// The deployment spec's `data` field, or an empty object if no spec is set.
@@ -52,6 +55,8 @@ enum Caveat {
     InterimPolicy,
     /// A proposal removes host data without adding the placeholder that keeps the claim from becoming empty.
     BareRemoval,
+    /// A proposal would leave containers unrestricted if it passed after a replacement that does not cover them.
+    LateAddition,
     /// There are more than [`MAX_PROPOSALS`].
     UncheckedProposals,
 }
@@ -67,6 +72,26 @@ struct Deployments {
 
 type OpenProposal = (String, Vec<Action>);
 
+impl Deployments {
+    /// Returns whether `actions` are either side of a [`Caveat::LateAddition`]. A replacement does not close the other
+    /// proposals, and a claim that is harmless beside host data admits any container by itself.
+    fn has_late_addition(&self, actions: &[Action]) -> bool {
+        let after = |plan: &Plan, actions: &[Action]| plan.clone().apply_proposal("", actions);
+        let opens_up = |first: &Plan, actions: &[Action]| {
+            let has_containers = |plan: &Plan| !Kind::Caci.part(&plan.policy).is_empty();
+            let second = after(first, actions);
+            has_containers(&self.accepted)
+                && !has_containers(first)
+                && has_containers(&second)
+                && !check::restricts_containers(&second.policy)
+        };
+        let own = after(&self.accepted, actions);
+        let mut others = self.open.iter().map(|(_, other)| other);
+        self.scheduled.iter().any(|scheduled| opens_up(scheduled, actions))
+            || others.any(|other| opens_up(&own, other) || opens_up(&after(&self.accepted, other), actions))
+    }
+}
+
 /// Returns a contract's deployments: the accepted deployment, if any, and one for each proposed template combined with
 /// all proposed attestation policies. Competing policies and a scheduled replacement also get their own.
 ///
@@ -76,6 +101,9 @@ pub async fn plans(service: &Service, contract: &str) -> client::Result<Vec<Plan
     let mut found = read(service, contract, None).await?;
     let unchecked = (!found.is_complete).then_some(Caveat::UncheckedProposals);
     found.accepted.caveats.extend(unchecked);
+    let is_late = |(_, actions): &OpenProposal| found.has_late_addition(actions);
+    let late = found.open.iter().any(is_late).then_some(Caveat::LateAddition);
+    found.accepted.caveats.extend(late);
     let mut plans = found.accepted.alternatives(&found.open);
     plans.extend(found.scheduled);
     Ok(plans)
@@ -92,8 +120,11 @@ pub async fn plans(service: &Service, contract: &str) -> client::Result<Vec<Plan
 pub async fn plans_for_proposal(service: &Service, proposal: &str, actions: &[Action]) -> client::Result<Vec<Plan>> {
     let mut plans = Vec::new();
     for contract in affected_contracts(actions) {
-        let Deployments { accepted, open, .. } = read(service, contract, Some(proposal)).await?;
-        plans.extend(accepted.with_proposal(proposal, actions, &open));
+        let mut found = read(service, contract, Some(proposal)).await?;
+        let late = found.has_late_addition(actions).then_some(Caveat::LateAddition);
+        let unchecked = (!found.is_complete).then_some(Caveat::UncheckedProposals);
+        found.accepted.caveats.extend(late.into_iter().chain(unchecked));
+        plans.extend(found.accepted.with_proposal(proposal, actions, &found.open));
     }
     Ok(plans)
 }
@@ -148,6 +179,7 @@ async fn read(service: &Service, contract: &str, except: Option<&str>) -> client
     };
     let scheduled = status.next.map(|next| Plan {
         proposals: vec![next.proposal_id],
+        is_scheduled: true,
         policy: next.claims,
         ..plan.clone()
     });
@@ -165,6 +197,7 @@ impl Plan {
         Self {
             contract: contract.to_owned(),
             proposals: Vec::new(),
+            is_scheduled: false,
             data: Value::Null,
             template: Map::new().into(),
             policy: Map::new(),
@@ -233,12 +266,18 @@ impl Plan {
                          delete the claim, and the policy would then accept any host data"
                     ),
                 ),
+                Caveat::LateAddition => findings.wrong(
+                    PLACE,
+                    "an open proposal would admit any container, or machines in debug mode, if it passed after the policy \
+                     has been replaced. Reject or withdraw one of the two proposals first",
+                ),
                 Caveat::UncheckedProposals => findings.unknown(
                     PLACE,
                     format!("only {MAX_PROPOSALS} of the open proposals were checked. Check each before you vote on it"),
                 ),
             }
         }
+        check::report_changed_requirements(&self.policy, &self.accepted_policy, &mut findings);
         let mut all = [findings.finish(), checked].concat();
         all.sort_by_key(|finding| finding.level);
         all
@@ -256,10 +295,10 @@ impl Plan {
         ContainerGroup::find(&self.template).is_some_and(|group| Layout::from_group(&group).is_some())
     }
 
-    /// Returns whether the deployment has neither a template nor an attestation policy.
+    /// Returns whether the deployment has neither a template nor an attestation policy, and nothing to report.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.template.as_object().is_none_or(Map::is_empty) && self.policy.is_empty()
+        self.template.as_object().is_none_or(Map::is_empty) && self.policy.is_empty() && self.caveats.is_empty()
     }
 
     fn alternatives(self, open: &[OpenProposal]) -> Vec<Self> {
@@ -422,6 +461,7 @@ mod tests {
         Plan {
             contract: "trial".into(),
             proposals: Vec::new(),
+            is_scheduled: false,
             data: json!("text"),
             template,
             policy: policy.clone(),
@@ -531,6 +571,55 @@ mod tests {
         assert_eq!(caveats_of(&[&removal]), [Caveat::BareRemoval]);
         let undone = change("remove", NO_HOST_DATA);
         assert_eq!(caveats_of(&[&placeholder, &removal, &undone]), [Caveat::BareRemoval]);
+    }
+
+    fn change(id: &str, kind: &str, claims: &Value) -> OpenProposal {
+        let args = json!({"contractId": "trial", "type": kind, "claims": claims});
+        (id.into(), vec![Action::new(SET_POLICY_ACTION, args)])
+    }
+
+    #[test]
+    fn d161_addition_is_checked_after_a_replacement_that_could_precede_it() {
+        let sound = json!({HOST_DATA: ["ab"], "x-ms-sevsnpvm-is-debuggable": [false]});
+        let hosts = json!({"trusted-host-operator": ["helio"]});
+        let bare = change("p", "add", &json!({"x-ms-sevsnpvm-is-debuggable": false}));
+        let replacement = change("r", "replace", &hosts);
+        let with = |open: &[&OpenProposal], scheduled: Option<&Value>| Deployments {
+            accepted: accepted(json!({}), sound.clone()),
+            open: open.iter().copied().cloned().collect(),
+            scheduled: scheduled.map(|policy| accepted(json!({}), policy.clone())),
+            is_complete: true,
+        };
+        assert!(!with(&[], None).has_late_addition(&bare.1));
+        assert!(with(&[&replacement], None).has_late_addition(&bare.1));
+        assert!(with(&[&bare], None).has_late_addition(&replacement.1));
+        assert!(with(&[], Some(&hosts)).has_late_addition(&bare.1));
+        assert!(!with(&[&replacement], None).has_late_addition(&change("p", "add", &sound).1));
+        assert!(!with(&[&change("r", "replace", &sound)], None).has_late_addition(&bare.1));
+    }
+
+    #[test]
+    fn d161_dropped_or_changed_requirement_is_never_a_match() {
+        let in_force = json!({HOST_DATA: ["ab"], "uvm_endorsements-svn": [101], "container-nonce-bound": [true]});
+        let is_reported = |kind: &str, claims: Value| {
+            let plan = accepted(json!({}), in_force.clone()).apply_proposal("p", &change("p", kind, &claims).1);
+            let findings = plan.check(None);
+            findings.iter().any(|finding| finding.text.contains("drops or changes"))
+        };
+        assert!(is_reported("remove", json!({"container-nonce-bound": true})));
+        assert!(is_reported("add", json!({"uvm_endorsements-svn": [1]})));
+        assert!(!is_reported("add", json!({HOST_DATA: ["cd"]})));
+        assert!(!is_reported("replace", json!({"trusted-host-operator": ["helio"]})));
+    }
+
+    #[test]
+    fn plan_with_a_caveat_is_not_empty() {
+        let removal = change("p", "remove", &json!({HOST_DATA: ["ab"]}));
+        assert!(
+            !accepted(json!({}), json!({}))
+                .apply_proposal("p", &removal.1)
+                .is_empty()
+        );
     }
 
     #[test]

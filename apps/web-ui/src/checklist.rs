@@ -54,18 +54,27 @@ fn done_steps(checklist: &Checklist) -> usize {
 }
 
 /// Renders a contract's tasks as a panel of the Overview tab. `undelivered` are the member's tables whose latest file
-/// no clean room has read.
-pub(crate) async fn panel(context: &PartContext, contract: &str, undelivered: &[String]) -> Result<Safe<String>> {
+/// no clean room has read, or `None` if that could not be checked.
+pub(crate) async fn panel(
+    context: &PartContext,
+    contract: &str,
+    undelivered: Option<&[String]>,
+) -> Result<Safe<String>> {
     html(context, contract, undelivered, true).await
 }
 
 /// Renders the tasks of a contract that is not accepted yet, as a section below its text.
 pub(crate) async fn section(context: &PartContext, contract: &str) -> Result<Safe<String>> {
-    html(context, contract, &[], false).await
+    html(context, contract, Some(&[]), false).await
 }
 
 /// The page can also hold the consent switch, so it must load even if the tasks cannot.
-async fn html(context: &PartContext, contract: &str, undelivered: &[String], is_panel: bool) -> Result<Safe<String>> {
+async fn html(
+    context: &PartContext,
+    contract: &str,
+    undelivered: Option<&[String]>,
+    is_panel: bool,
+) -> Result<Safe<String>> {
     let me = context.session.member_id().unwrap_or_default();
     let checklist = Checklist::read(context.service(), contract, &context.members, &context.names).await;
     let checklist = checklist.inspect_err(|why| tracing::warn!(%why, "failed to read a contract's checklist"));
@@ -79,12 +88,21 @@ async fn html(context: &PartContext, contract: &str, undelivered: &[String], is_
             .unwrap_or_default(),
         false => Vec::new(),
     };
-    let mut own = task_rows(&own, &analyses, contract);
-    own.extend(undelivered.iter().map(|table| TaskRow {
+    // The inbox does not list these, so they must not be cut off.
+    let deliveries = undelivered.unwrap_or_default().iter().map(|table| TaskRow {
         text: RichText::from_text("Check that the clean room has your latest file for ").add_name(table),
         address: format!("{}/tables/{}", Tab::Overview.url(contract), segment(table)),
         command: None,
-    }));
+    });
+    let unchecked = undelivered.is_none().then(|| TaskRow {
+        text: RichText::from_text("Check your tables, which could not be loaded"),
+        address: Tab::Data.url(contract),
+        command: None,
+    });
+    let own = deliveries
+        .chain(unchecked)
+        .chain(task_rows(&own, &analyses, contract))
+        .collect();
     Ok(Safe(render(&ChecklistSection {
         checklist: checklist.as_ref().ok(),
         own,

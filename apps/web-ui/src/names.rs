@@ -33,17 +33,19 @@ pub(crate) fn display_names(members: &[Member]) -> Names {
             .filter(|(id, _)| *id != member.id)
             .flat_map(|(_, looks)| looks.iter().map(String::as_str))
             .collect();
-        // Punctuation in a certificate's name must not set it apart from another member's name.
-        let is_respelt = |registered: &str| {
+        // Voters did not read the certificate's spelling, so its punctuation and capitals must not set it apart.
+        let is_respelt = |written: &str| {
             let others = spellings.iter().filter(|(id, _)| **id != member.id);
-            others
+            let mut taken = others
                 .flat_map(|(_, names)| names)
-                .any(|name| file_name(name) == registered)
+                .map(String::as_str)
+                .chain(RESERVED_WORDS);
+            taken.any(|name| bare_look(name) == bare_look(written))
         };
         match spellings.get(member.id.as_str()) {
             Some(names @ [written, registered])
                 if names.iter().all(|name| is_unambiguous(name, &others))
-                    && (written == registered || !is_respelt(registered)) =>
+                    && (written == registered || !is_respelt(written)) =>
             {
                 written.clone()
             }
@@ -66,8 +68,7 @@ pub(crate) fn display_names(members: &[Member]) -> Names {
 /// under the file's name, such as `cedar-media`, which was derived from the name in its certificate.
 fn written_name(member: &Member) -> Option<String> {
     let registered = member.name()?;
-    let is_reserved = RESERVED_WORDS.iter().any(|word| file_name(word) == registered);
-    let is_file_name = file_name(registered) == registered && !is_reserved;
+    let is_file_name = file_name(registered) == registered;
     let certificate = is_file_name
         .then(|| Certificate::from_pem(&member.certificate).ok())
         .flatten();
@@ -84,6 +85,12 @@ fn written_name(member: &Member) -> Option<String> {
 fn skeletons(name: &str) -> [String; 2] {
     let name = name.trim();
     [name.to_owned(), name.to_lowercase()].map(|name| skeleton(&name).collect())
+}
+
+/// Returns the skeleton of a name's letters and digits, in lower case.
+fn bare_look(name: &str) -> String {
+    let letters: String = name.chars().filter(|c| c.is_alphanumeric()).collect();
+    skeleton(&skeleton(&letters).collect::<String>().to_lowercase()).collect()
 }
 
 /// Lower-case phrases with which pages refer to people, and which a member's name must not imitate.
@@ -187,13 +194,15 @@ mod tests {
         for names in [
             [("cedar-media", "Cedar Media"), ("cedar-rnedia", "x")],
             [("ada", "ada"), ("you", "You.")],
+            [("ada", "ada"), ("the-host", "The host.")],
+            [("ada", "ada"), ("aii-members", "AII members")],
+            [("Ada Hospital", "x"), ("ada-hospitai", "Ada HospitaI.")],
             [("ada-hospital", "Ada Hospital"), ("ada-hospital", "Ada Hospital.")],
             [("Ada Hospital", "x"), ("ada-hospital", "Ada Hospital.")],
         ] {
             let [_, other] = displayed_with_certificates(&names).try_into().unwrap();
             assert!(other.ends_with("(111111111111)"), "{names:?}: {other}");
         }
-        assert_eq!(displayed_with_certificates(&[("the-host", "The host.")]), ["the-host"]);
     }
 
     #[test]

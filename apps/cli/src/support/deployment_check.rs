@@ -92,6 +92,9 @@ impl CheckedDeployment {
         let contract = &self.plan.contract;
         match self.plan.proposals.as_slice() {
             [] => format!("Deployment of {contract}, as accepted\n"),
+            [_] if self.plan.is_scheduled => {
+                format!("Deployment of {contract}, once its scheduled policy takes effect\n")
+            }
             [one] => format!("Deployment of {contract}, if proposal {} is accepted\n", short(one)),
             several => {
                 let more = several.len().saturating_sub(MAX_LISTED_PROPOSALS);

@@ -13,7 +13,7 @@ use crypto::sha256;
 use serde_json::{Map, Value};
 
 use crate::{
-    finding::{Findings, Level, show},
+    finding::{Findings, Level, quote_all, show},
     request::NONCE_BOUND,
     text::to_base64,
 };
@@ -220,11 +220,53 @@ pub(super) fn check_other_evidence_kinds(
 
 /// Checks the attestation policy's requirements for the machine that runs the containers.
 pub(super) fn check_machine_claims(claims: &Map<String, Value>, findings: &mut Findings) {
-    let is_false = |values: Vec<&Value>| !values.is_empty() && values.iter().all(|value| **value == Value::Bool(false));
-    if !claims.get(IS_DEBUGGABLE).map(values).is_some_and(is_false) {
+    if !forbids_debugging(claims) {
         findings.wrong(
             PLACE,
             "the policy admits machines in debug mode, whose memory the host can read",
+        );
+    }
+}
+
+fn forbids_debugging(claims: &Map<String, Value>) -> bool {
+    let is_false = |values: Vec<&Value>| !values.is_empty() && values.iter().all(|value| **value == Value::Bool(false));
+    claims.get(IS_DEBUGGABLE).map(values).is_some_and(is_false)
+}
+
+/// Returns whether a policy has the two requirements without which it admits any container, or exposes its memory.
+pub(crate) fn restricts_containers(claims: &Map<String, Value>) -> bool {
+    claims.contains_key(HOST_DATA) && forbids_debugging(claims)
+}
+
+/// Reports the requirements of the policy `before` that `claims` drop or give another value, such as a minimum version.
+/// The other checks cover the claims that identify the workload and the utility VM.
+pub(crate) fn report_changed_requirements(
+    claims: &Map<String, Value>,
+    before: &Map<String, Value>,
+    findings: &mut Findings,
+) {
+    if Kind::Caci.part(claims).is_empty() {
+        return;
+    }
+    let covered = [HOST_DATA, IS_DEBUGGABLE, LAUNCH_MEASUREMENT, UVM_ISSUER, UVM_FEED];
+    let is_changed = |(name, required): &(&String, &Value)| {
+        let required = values(required);
+        let now = claims.get(*name).map(values);
+        now.is_none_or(|now| now.iter().any(|value| !required.contains(value)))
+    };
+    let names: Vec<&str> = before
+        .iter()
+        .filter(|(name, _)| Kind::Caci.has(name) && !covered.contains(&name.as_str()))
+        .filter(is_changed)
+        .map(|(name, _)| name.as_str())
+        .collect();
+    if !names.is_empty() {
+        findings.unknown(
+            PLACE,
+            format!(
+                "the policy drops or changes requirements that are in force: {}",
+                quote_all(names)
+            ),
         );
     }
 }

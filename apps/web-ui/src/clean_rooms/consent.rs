@@ -230,7 +230,8 @@ async fn load(view: ContractContext<'_>) -> Result<Option<ConsentSwitch>> {
     if status.reason.as_ref().is_some_and(|reason| reason.code == NOT_ACCEPTED) {
         return Ok(None);
     }
-    let terms = terms_of(terms)?;
+    // A withdrawal needs neither. Consent is refused if `seen` does not match the terms and the policy.
+    let terms = terms_of(terms).unwrap_or_default();
     let policy = policy.ok();
     let seen = seen(&basis(terms.as_ref(), policy.as_ref()));
     let parties = terms.and_then(|terms| terms.known.parties);

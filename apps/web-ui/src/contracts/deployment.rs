@@ -78,6 +78,7 @@ struct DeploymentChecks {
 }
 
 struct CheckedPlan {
+    is_scheduled: bool,
     /// The proposals that would create this deployment. Empty for the accepted deployment.
     proposals: Vec<String>,
     verdict: String,
@@ -91,6 +92,7 @@ impl DeploymentChecks {
             Ok(CheckedPlan {
                 verdict: findings::verdict(&found),
                 findings: findings::html(&found)?,
+                is_scheduled: plan.is_scheduled,
                 proposals: plan.proposals,
             })
         };

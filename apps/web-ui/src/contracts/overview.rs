@@ -36,7 +36,8 @@ struct OverviewPage<'a> {
     /// Whether the terms, policy or deployment have changed since the viewer last looked.
     has_changed: bool,
     policy_notice: Safe<String>,
-    host: HostPermission,
+    /// The trusted hosts, if the policy admits any.
+    host: Option<HostPermission>,
     tasks: Safe<String>,
     consent: consent::ConsentSection,
     /// `None` if the terms do not provide for results.
@@ -69,10 +70,20 @@ pub(super) async fn page(visit: &PageContext, now: &CurrentText) -> Result {
     let service = visit.service();
     let contract = now.id.as_str();
     let view = ContractContext::new(visit, contract);
-    let (status, policy) = tokio::try_join!(terms::status(service, contract), service.policy_status(contract))?;
+    let Ok((status, policy)) = tokio::try_join!(terms::status(service, contract), service.policy_status(contract))
+    else {
+        return consent_only(visit, now).await;
+    };
     let status = status.as_ref();
     let (tasks, consent, results, allowances, rules) = tokio::join!(
-        async { checklist::panel(visit, contract, &tables::undelivered_tables(visit, contract).await).await },
+        async {
+            checklist::panel(
+                visit,
+                contract,
+                tables::undelivered_tables(visit, contract).await.ok().as_deref(),
+            )
+            .await
+        },
         consent::on_overview(view),
         results::latest(view),
         allowances(visit, contract, status),
@@ -89,11 +100,28 @@ pub(super) async fn page(visit: &PageContext, now: &CurrentText) -> Result {
         obstacle: in_force::obstacle(status, &consent.withdrawn),
         has_changed: rules.as_ref().is_some_and(|rules| rules.have_changed(contract, visit)),
         policy_notice: policy_notice::html(visit, contract, &policy, outputs, 1)?,
-        host: HostPermission::for_page(service, contract, now.state, &policy).await?,
+        host: Some(HostPermission::for_page(service, contract, now.state, &policy).await?)
+            .filter(HostPermission::is_offered),
         tasks: tasks?,
         consent,
         results: results.unwrap_or_else(|_| unavailable()),
         allowances: allowances.unwrap_or_default(),
+    }))
+}
+
+async fn consent_only(visit: &PageContext, now: &CurrentText) -> Result {
+    Ok(page::page(&OverviewPage {
+        frame: visit.frame(Section::Contracts),
+        header: header::html(now, Tab::Overview)?,
+        contract: &now.id,
+        obstacle: Some(Safe("The terms and the policy could not be loaded.".to_owned())),
+        has_changed: false,
+        policy_notice: Safe(String::new()),
+        host: None,
+        tasks: Safe(String::new()),
+        consent: consent::on_overview(ContractContext::new(visit, &now.id)).await?,
+        results: None,
+        allowances: Vec::new(),
     }))
 }
 

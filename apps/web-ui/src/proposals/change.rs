@@ -208,9 +208,10 @@ async fn deployments(details: &ProposalDetails, service: &Service) -> Result<Vec
     }
     let checking = workflows::deployments::check_proposal(&details.proposal.id, &details.actions, &[], service);
     let plans = match Box::pin(checking).await {
-        // The service refuses to supply deployment plans for a contract that is not accepted yet, so there is nothing
-        // to check.
-        Err(ClientError::Refused { .. }) => Vec::new(),
+        Err(ClientError::Refused { .. }) => {
+            let note = Safe(r#"<p class="unsure">The deployment could not be checked.</p>"#.to_owned());
+            return Ok(vec![ChangeSection::new("Deployment", "", note)]);
+        }
         plans => plans?,
     };
     // A trusted host runs without a deployment, so the check could only report that there is none.

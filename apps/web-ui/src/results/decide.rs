@@ -79,8 +79,8 @@ struct OneResultPage<'a> {
     open_form: Option<String>,
     /// Whether the viewer's decision failed to be signed.
     is_refused: bool,
-    /// The reviewer's tables whose latest file no clean room has read.
-    undelivered: Vec<String>,
+    /// The reviewer's tables whose latest file no clean room has read, or `None` if that could not be checked.
+    undelivered: Option<Vec<String>>,
 }
 
 impl<'a> ReviewPanel<'a> {
@@ -261,8 +261,8 @@ impl<'a> OneResultPage<'a> {
             None
         };
         let undelivered = match question.is_some() && shown.awaits_me {
-            true => crate::tables::undelivered_tables(visit, view.contract).await,
-            false => Vec::new(),
+            true => crate::tables::undelivered_tables(visit, view.contract).await.ok(),
+            false => Some(Vec::new()),
         };
         Ok(Self {
             frame: visit.frame(Section::Contracts),
@@ -480,7 +480,7 @@ mod tests {
                 answers: FormSection::new(render(&answers).unwrap(), answers.actions()),
                 open_form: answers.open_form(),
                 is_refused: false,
-                undelivered: Vec::new(),
+                undelivered: Some(Vec::new()),
             };
             approval_page(StatusCode::OK, &page)
         });

@@ -119,28 +119,28 @@ pub(super) async fn is_undelivered(
         && !is_read(service, contract, &data, opened).await?)
 }
 
-/// Returns the names of the member's tables for which [`is_undelivered`] holds. This is only advice, so errors are ignored.
-pub(crate) async fn undelivered_tables(visit: &PageContext, contract: &str) -> Vec<String> {
+/// Returns the names of the member's tables for which [`is_undelivered`] holds.
+///
+/// # Errors
+/// Fails if a request to the service fails.
+pub(crate) async fn undelivered_tables(visit: &PageContext, contract: &str) -> Result<Vec<String>> {
     let service = visit.service();
-    let tables = catalog::tables(service, contract).await.unwrap_or_default();
+    let tables = catalog::tables(service, contract).await?;
     let rows = tables.iter().map(|table| TableRow::new(contract, table, visit));
     let own: Vec<TableRow> = rows
         .filter(|row| row.is_mine && row.state == TableState::Available)
         .collect();
     let mut names = Vec::new();
     if own.is_empty() {
-        return names;
+        return Ok(names);
     }
     let opened = OpenedFiles::read(service, contract).await;
     for row in own {
-        if is_undelivered(visit, contract, &row.name, &opened)
-            .await
-            .unwrap_or(false)
-        {
+        if is_undelivered(visit, contract, &row.name, &opened).await? {
             names.push(row.name);
         }
     }
-    names
+    Ok(names)
 }
 
 /// Returns whether a clean room has read the latest file that was encrypted on this machine.
