@@ -26,6 +26,8 @@ def console(tmp_path_factory: pytest.TempPathFactory) -> str:
     directory = tmp_path_factory.mktemp("sandbox")
     extra = shutil.copytree(Path(__file__).with_name("inside"), directory / "extra")
     shutil.copytree(REPOSITORY / "packages/jobs/tests", extra / "tests")
+    for lock in ("requirements.txt", "requirements-sql.txt"):
+        shutil.copy(REPOSITORY / "packages/jobs" / lock, extra)
     copy_pytest(extra / "libraries")
 
     # The guest contacts no service, so any certificate will do.

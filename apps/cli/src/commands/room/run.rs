@@ -48,8 +48,9 @@ const LOG_FILTER: &str = "warn";
 ///
 /// With only a contract, it runs the job runner or the query engine, as the contract says, on the
 /// encrypted files in the current directory. It uses the key from `cgs contract propose --host-here` if
-/// the contract admits only trusted hosts, only warns about unavailable data, and stops when the contract
-/// is replaced. A running clean room accepts each upgrade, recovery and rollback that the profile accepts.
+/// the contract admits only trusted hosts, only warns about unavailable data, and stops when the
+/// contract is replaced. A running clean room accepts each upgrade, recovery and rollback that the
+/// profile accepts.
 ///
 ///   cgs room run study
 ///
@@ -59,15 +60,15 @@ const LOG_FILTER: &str = "warn";
 ///
 /// Before it starts the workload, cgs checks that this machine's evidence meets the attestation policy,
 /// that all parties consent, and that every granted data set can be opened. It lists everything that is
-/// missing, together with who can fix it, and exits with code 13. Otherwise, it records the execution in
-/// the ledger, where `cgs event list` shows it.
+/// missing, together with who can fix it, and exits with code 13. Otherwise, it records the execution
+/// in the ledger, where `cgs event list` shows it.
 ///
 ///   cgs room run trial -- python3 train.py
 ///   cgs room run study --answers --data-dir tables
 ///   cgs room run study --jobs --data-dir data --work-dir /dev/shm/study
 ///
-/// A Spark job with N workers needs N + 1 runners that can reach each other, and Java 17 or 21. Run this
-/// command once for each runner. Runners on the same machine need different ports.
+/// A Spark job with N workers needs N + 1 runners that can reach each other, and Java 17 or 21. Run
+/// this command once for each runner. Runners on the same machine need different ports.
 ///
 ///   cgs room run study --jobs --group-address 10.0.0.5:8302 --data-dir data
 ///
