@@ -108,7 +108,7 @@ class Browser:
         return html.unescape(re.sub(r"<[^>]*>", "", self.source(path)))
 
     def source(self, path: str) -> str:
-        return self.opener.open(self.origin + path).read().decode()
+        return str(self.opener.open(self.origin + path).read(), "utf-8")
 
     def submit(self, path: str, step: str) -> None:
         """Submits the hidden fields of the page's form whose address ends in `step`."""
