@@ -40,7 +40,7 @@ pub(crate) fn display_names(members: &[Member]) -> Names {
                 .flat_map(|(_, names)| names)
                 .map(String::as_str)
                 .chain(RESERVED_WORDS);
-            taken.any(|name| bare_look(name) == bare_look(written))
+            taken.any(|name| bare_look(name) == bare_look(written) || file_name(name) == file_name(written))
         };
         match spellings.get(member.id.as_str()) {
             Some(names @ [written, registered])
@@ -195,6 +195,9 @@ mod tests {
             [("cedar-media", "Cedar Media"), ("cedar-rnedia", "x")],
             [("ada", "ada"), ("you", "You.")],
             [("ada", "ada"), ("the-host", "The host.")],
+            [("ada", "ada"), ("the-service", "THE SERVICE.")],
+            [("Ada Hospital", "x"), ("ada-hospital", "ADA HOSPITAL.")],
+            [("Ada Hospital", "x"), ("ada-hospital", "Ada Hospítal")],
             [("ada", "ada"), ("aii-members", "AII members")],
             [("Ada Hospital", "x"), ("ada-hospitai", "Ada HospitaI.")],
             [("ada-hospital", "Ada Hospital"), ("ada-hospital", "Ada Hospital.")],
