@@ -171,9 +171,17 @@ fn running_process(directory: &Path) -> Option<Pid> {
     let id: i32 = files::text(&directory.join(PID_FILE)).ok()?.trim().parse().ok()?;
     let process = Path::new("/proc").join(id.to_string());
     let command = fs::read_to_string(process.join("cmdline")).ok()?;
-    let is_node = command.split_terminator('\0').skip(1).eq(NODE_ARGS);
-    let is_here = fs::read_link(process.join("cwd")).ok()? == directory.canonicalize().ok()?;
+    let arguments: Vec<&str> = command.split_terminator('\0').skip(1).collect();
+    let file = *arguments.last()?;
+    let is_node = arguments == node_arguments(file);
+    // Earlier versions passed a relative path.
+    let is_here = process.join("cwd").join(file).parent()?.canonicalize().ok()? == directory.canonicalize().ok()?;
     Pid::from_raw(id.max(0)).filter(|_| is_node && is_here)
+}
+
+fn node_arguments(configuration: &str) -> [&str; 3] {
+    let [command, option, _] = NODE_ARGS;
+    [command, option, configuration]
 }
 
 /// Starts the node in the background unless it is running, and waits until it responds.
@@ -187,7 +195,10 @@ pub async fn start(node: &NewNode<'_>) -> Result {
             Err(address_in_use(node.address))
         };
     }
-    let process = Process::spawn(&NODE_ARGS, &node.directory.join(LOG_FILE), None, true)?;
+    // A node forbids core dumps, so only root can read its working directory. The absolute path identifies it instead.
+    let file = node.directory.canonicalize()?.join(CONFIG_FILE);
+    let arguments = node_arguments(file.to_str().unwrap_or(CONFIG_FILE));
+    let process = Process::spawn(&arguments, &node.directory.join(LOG_FILE), None, true)?;
     if let Some(id) = process.id() {
         write(&node.directory.join(PID_FILE), format!("{id}\n"))?;
     }

@@ -78,6 +78,24 @@ fn creation_checks_its_options_first_and_resumes() {
 }
 
 #[test]
+fn node_is_stopped_without_privileges_and_only_from_its_own_directory() {
+    let (helio, _) = founder();
+    // Root could inspect the node's process, which its owner otherwise cannot.
+    let run = |line: &str| {
+        let unprivileged = "$([ $(id -u) != 0 ] || echo setpriv --bounding-set -sys_ptrace --inh-caps -sys_ptrace)";
+        helio.paste(&format!("{unprivileged} cgs service {line} --output json"))
+    };
+    helio
+        .paste("mkdir copy && cp service/node.json service/node.pid copy")
+        .expect_exit(0);
+    run("stop copy").expect_exit(1);
+    for (command, outcome) in [("start", r#""started": false"#), ("stop", r#""stopped": true"#)] {
+        let said = run(command).expect_exit(0);
+        assert!(said.contains(outcome), "{said}");
+    }
+}
+
+#[test]
 fn wrong_requests_codes_and_invitations_change_nothing() {
     let (helio, options) = founder();
     let (ada, code) = partner("ada", &helio);

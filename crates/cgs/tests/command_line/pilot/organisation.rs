@@ -58,7 +58,7 @@ impl Organisation {
     pub(super) fn kill_node(&self) {
         self.paste(
             "id=$(cat service/node.pid) && rm service/node.pid && kill -9 $id && \
-             while ls /proc/$id/task/*/fd/* > /dev/null; do sleep 0.05; done",
+             while grep -qsv ') [ZX] ' /proc/$id/task/*/stat; do sleep 0.05; done",
         );
     }
 }
