@@ -129,6 +129,13 @@ def test_a_skewed_total_is_right_or_says_that_it_was_cut(bound: int, tmp_path: P
         assert cut["share"] == pytest.approx(above / 2000, abs=0.1)
 
 
+def test_d164_a_marginal_count_of_cut_people_has_no_share() -> None:
+    _, mechanism = prepared("people in claims\nsum total claims.amount 0 to 900")
+    cuts = [mechanism.answer_from(Exact(((2000,), (0,)), (people,), 2000))["cuts"][0] for people in range(200)]
+    shown, with_share = (next(cut for cut in cuts if cut[field] is not None) for field in ("people", "share"))
+    assert with_share["people"] == shown["people"] + shown["within"] > shown["people"]
+
+
 def test_a_cut_that_can_raise_a_sum_does_not_say_at_least() -> None:
     _, mechanism = prepared("people in claims\nsum total claims.amount 100 to 900")
     total = measure(mechanism.answer_from(Exact(((2000,), (0,)), (800,), 2000)), "sum")

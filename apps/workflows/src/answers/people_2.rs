@@ -8,7 +8,8 @@ use super::{
     losses::{Caveat, Loss, MAX_LOSSES, WITHOUT_PERSON_NOTE},
     notes::{EngineNote, INTERVAL_NOTE, NOISE_NOTE, RowLimits, SumBounds},
     report::{
-        Cell, Column, Estimate, Grouping, MAX_GROUPINGS, MAX_GROUPS, Quantile, QuantileBand, Report, Row, Uncertainty,
+        Cell, Column, Estimate, Grouping, MAX_GROUPINGS, MAX_GROUPS, PROBABLY_TOO_HIGH, Quantile, QuantileBand, Report,
+        Row, Uncertainty,
     },
 };
 
@@ -467,14 +468,14 @@ impl Cut {
         let Some(people) = self.people else {
             return format!("{bound} has cut some people, but too few to show.");
         };
-        let share = match (self.share, self.share_low, self.share_high) {
-            (Some(share), Some(low), Some(high)) => {
-                let percentage = |share| percentage(share, 1);
-                let interval = Uncertainty::Interval(low, high).describe(percentage);
-                format!(", a share of {} {interval}", percentage(share))
-            }
-            _ => String::new(),
+        let (Some(share), Some(low), Some(high)) = (self.share, self.share_low, self.share_high) else {
+            return format!("{bound} has cut about {people} people ({PROBABLY_TOO_HIGH}).");
         };
-        format!("{bound} has cut {people} ± {within} people{share}.")
+        let percentage = |share| percentage(share, 1);
+        let interval = Uncertainty::Interval(low, high).describe(percentage);
+        format!(
+            "{bound} has cut {people} ± {within} people, a share of {} {interval}.",
+            percentage(share)
+        )
     }
 }

@@ -126,6 +126,13 @@ fn only_a_clear_cut_is_a_warning() {
 }
 
 #[test]
+fn d164_marginal_count_of_cut_people_has_no_margin() {
+    let mut answer = people_2();
+    answer["cuts"][0]["share"] = Value::Null;
+    assert!(report(&answer).warnings[0].ends_with("has cut about 212 people (probably too high)."));
+}
+
+#[test]
 fn malformed_answers_are_refused() {
     let many = vec!["a"; 101];
     let wide = json!({"heading": "", "kind": "choices", "labels": many});

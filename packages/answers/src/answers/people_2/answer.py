@@ -186,12 +186,14 @@ class GaussianMechanism:
         variance = intervals.variance_of(self.noise.cuts.scale if self.noise.cuts else 0)
         chance = intervals.rarely_exceeded(variance)
         is_shown = people >= self._smallest_group + chance
+        # Just above the threshold, a count is shown mainly when noise has raised it, so no interval holds (D164).
+        has_share = people >= self._smallest_group + chance + intervals.margin(variance)
         share = intervals.ratio(people, numbers.people, (variance, variance), (0, 1))
 
         def rough(number: float, rounding: Callable[[float], int]) -> Any:
             # With more than two digits, the count and its share would give the total including the hidden groups.
             step = 100 if number >= 0.1 else 10 if number >= 0.01 else 1
-            return writer.figure(rounding(number * SHARE.most / step) * step if is_shown else None, SHARE)
+            return writer.figure(rounding(number * SHARE.most / step) * step if has_share else None, SHARE)
 
         return {
             "kind": cut.kind,
