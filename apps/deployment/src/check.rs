@@ -22,9 +22,7 @@ use crate::{
     template::{ContainerGroup, is_expression},
     text::from_base64,
 };
-pub(crate) use admission::{
-    HOST_DATA, LAUNCH_MEASUREMENT, NO_HOST_DATA, PLACE, report_changed_requirements, restricts_containers,
-};
+pub(crate) use admission::{HOST_DATA, LAUNCH_MEASUREMENT, NO_HOST_DATA, PLACE, report_changed_requirements};
 use difference::{differences, explain_difference};
 pub(crate) use guest::check_guests;
 pub use guest::{GuestBinding, GuestExpectation, MeasuredGuest};

@@ -12,8 +12,8 @@
 //! [`built_in`] generates the deployment of the query engine or the job runner, and [`node`] that of the service's own
 //! nodes. [`Plan::check_guests`] checks the policy for a guest image on KVM, which has no template.
 //!
-//! The formats follow Azure Container Instances and Azure Clean Room 8.0.0. All functions are pure except [`plans`] and
-//! [`plans_for_proposal`], which query a service.
+//! The formats follow Azure Container Instances and Azure Clean Room 8.0.0. All functions are pure except [`plans`],
+//! [`plans_for_proposal`] and [`PendingChanges::read`], which query a service.
 //!
 //! # Invariants
 //!
@@ -34,6 +34,7 @@ mod image_references;
 mod limits;
 mod lint;
 pub mod node;
+mod overlap;
 mod placeholders;
 mod plan;
 mod release;
@@ -56,6 +57,8 @@ pub use finding::{DeploymentFinding, Level};
 pub use generate::generate;
 pub use image_references::references_in;
 pub use lint::mistake;
-pub use plan::{Plan, change_policy, plans, plans_for_new_contracts, plans_for_proposal};
+pub use overlap::{Overlap, PendingChanges};
+pub use plan::{Plan, plans, plans_for_new_contracts, plans_for_proposal};
+pub use protocol::consent::change_policy;
 pub use release::{Artifact, Files, REGISTRY, Release, ReleaseError};
 pub use request::{GenerateInput, GeneratedDeployment};

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use attestation::policy::Kind;
 use client::{Action, ClientError, Service};
 use crypto::Certificate;
+use protocol::consent::{PolicyEdit, change_policy};
 use serde_json::{Map, Value};
 
 use crate::{
-    DeploymentFinding, Release,
+    DeploymentFinding, Overlap, PendingChanges, Release,
     anchor::Consortium,
     built_in::{Layout, ReleaseImages},
     check::{
@@ -21,7 +21,7 @@ use crate::{
 };
 
 /// Maximum number of open proposals to combine.
-const MAX_PROPOSALS: usize = 16;
+pub(crate) const MAX_PROPOSALS: usize = 16;
 const SET_TEMPLATE_ACTION: &str = "set_deployment_spec";
 const SET_POLICY_ACTION: &str = "set_clean_room_policy";
 
@@ -49,14 +49,14 @@ pub struct Plan {
 }
 
 /// A reason why the policy of a [`Plan`] may not be the one that takes effect.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 enum Caveat {
     /// A proposal schedules a replacement, and also changes the policy otherwise.
     InterimPolicy,
     /// A proposal removes host data without adding the placeholder that keeps the claim from becoming empty.
     BareRemoval,
-    /// A proposal would leave containers unrestricted if it passed after a replacement that does not cover them.
-    LateAddition,
+    /// Two changes would lose a requirement if both passed.
+    Overlap(Overlap),
     /// There are more than [`MAX_PROPOSALS`].
     UncheckedProposals,
 }
@@ -67,30 +67,10 @@ struct Deployments {
     open: Vec<OpenProposal>,
     /// The deployment under the scheduled replacement of the policy, if there is one.
     scheduled: Option<Plan>,
-    is_complete: bool,
+    pending: PendingChanges,
 }
 
 type OpenProposal = (String, Vec<Action>);
-
-impl Deployments {
-    /// Returns whether `actions` are either side of a [`Caveat::LateAddition`]. A replacement does not close the other
-    /// proposals, and a claim that is harmless beside host data admits any container by itself.
-    fn has_late_addition(&self, actions: &[Action]) -> bool {
-        let after = |plan: &Plan, actions: &[Action]| plan.clone().apply_proposal("", actions);
-        let opens_up = |first: &Plan, actions: &[Action]| {
-            let has_containers = |plan: &Plan| !Kind::Caci.part(&plan.policy).is_empty();
-            let second = after(first, actions);
-            has_containers(&self.accepted)
-                && !has_containers(first)
-                && has_containers(&second)
-                && !check::restricts_containers(&second.policy)
-        };
-        let own = after(&self.accepted, actions);
-        let mut others = self.open.iter().map(|(_, other)| other);
-        self.scheduled.iter().any(|scheduled| opens_up(scheduled, actions))
-            || others.any(|other| opens_up(&own, other) || opens_up(&after(&self.accepted, other), actions))
-    }
-}
 
 /// Returns a contract's deployments: the accepted deployment, if any, and one for each proposed template combined with
 /// all proposed attestation policies. Competing policies and a scheduled replacement also get their own.
@@ -99,11 +79,10 @@ impl Deployments {
 /// See [`ClientError`].
 pub async fn plans(service: &Service, contract: &str) -> client::Result<Vec<Plan>> {
     let mut found = read(service, contract, None).await?;
-    let unchecked = (!found.is_complete).then_some(Caveat::UncheckedProposals);
-    found.accepted.caveats.extend(unchecked);
-    let is_late = |(_, actions): &OpenProposal| found.has_late_addition(actions);
-    let late = found.open.iter().any(is_late).then_some(Caveat::LateAddition);
-    found.accepted.caveats.extend(late);
+    found
+        .accepted
+        .caveats
+        .extend(found.pending.any_overlap().map(Caveat::Overlap));
     let mut plans = found.accepted.alternatives(&found.open);
     plans.extend(found.scheduled);
     Ok(plans)
@@ -121,9 +100,8 @@ pub async fn plans_for_proposal(service: &Service, proposal: &str, actions: &[Ac
     let mut plans = Vec::new();
     for contract in affected_contracts(actions) {
         let mut found = read(service, contract, Some(proposal)).await?;
-        let late = found.has_late_addition(actions).then_some(Caveat::LateAddition);
-        let unchecked = (!found.is_complete).then_some(Caveat::UncheckedProposals);
-        found.accepted.caveats.extend(late.into_iter().chain(unchecked));
+        let overlap = found.pending.overlap_with(actions);
+        found.accepted.caveats.extend(overlap.map(Caveat::Overlap));
         plans.extend(found.accepted.with_proposal(proposal, actions, &found.open));
     }
     Ok(plans)
@@ -157,9 +135,10 @@ async fn read(service: &Service, contract: &str, except: Option<&str>) -> client
     };
     let spec = service.deployment_spec(contract).await?;
     let status = service.policy_status(contract).await?;
+    let pending = PendingChanges::read(contract, &status, service).await?;
     let policy = status.present;
     let ids: BTreeSet<&String> = spec.proposal_ids.iter().chain(&policy.proposal_ids).collect();
-    let is_complete = ids.len() <= MAX_PROPOSALS;
+    let unchecked = (ids.len() > MAX_PROPOSALS).then_some(Caveat::UncheckedProposals);
     let mut open = Vec::new();
     for id in ids
         .into_iter()
@@ -173,6 +152,7 @@ async fn read(service: &Service, contract: &str, except: Option<&str>) -> client
         template: spec.data,
         accepted_policy: policy.claims.clone(),
         policy: policy.claims,
+        caveats: Vec::from_iter(unchecked),
         // Only an anchor needs this, and is reported as invalid without it.
         consortium: Box::pin(Consortium::read(service)).await.ok(),
         ..Plan::new(service, contract)
@@ -187,7 +167,7 @@ async fn read(service: &Service, contract: &str, except: Option<&str>) -> client
         accepted: plan,
         open,
         scheduled,
-        is_complete,
+        pending,
     })
 }
 
@@ -266,11 +246,7 @@ impl Plan {
                          delete the claim, and the policy would then accept any host data"
                     ),
                 ),
-                Caveat::LateAddition => findings.wrong(
-                    PLACE,
-                    "an open proposal would admit any container, or machines in debug mode, if it passed after the policy \
-                     has been replaced. Reject or withdraw one of the two proposals first",
-                ),
+                Caveat::Overlap(overlap) => findings.wrong(PLACE, overlap.to_string()),
                 Caveat::UncheckedProposals => findings.unknown(
                     PLACE,
                     format!("only {MAX_PROPOSALS} of the open proposals were checked. Check each before you vote on it"),
@@ -283,10 +259,16 @@ impl Plan {
         all
     }
 
+    /// Returns whether a deployment spec is set or proposed.
+    #[must_use]
+    pub fn has_template(&self) -> bool {
+        self.template.as_object().is_some_and(|template| !template.is_empty())
+    }
+
     /// Returns whether a launch measurement identifies the workload, instead of a template.
     #[must_use]
     pub fn admits_guests(&self) -> bool {
-        self.template.as_object().is_none_or(Map::is_empty) && self.policy.contains_key(LAUNCH_MEASUREMENT)
+        !self.has_template() && self.policy.contains_key(LAUNCH_MEASUREMENT)
     }
 
     /// Returns whether the template deploys the query engine or the job runner.
@@ -298,7 +280,7 @@ impl Plan {
     /// Returns whether the deployment has neither a template nor an attestation policy, and nothing to report.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.template.as_object().is_none_or(Map::is_empty) && self.policy.is_empty() && self.caveats.is_empty()
+        !self.has_template() && self.policy.is_empty() && self.caveats.is_empty()
     }
 
     fn alternatives(self, open: &[OpenProposal]) -> Vec<Self> {
@@ -386,15 +368,10 @@ impl Plan {
             match action.name.as_str() {
                 SET_TEMPLATE_ACTION => self.template = part("/spec/data"),
                 "set_contract" => self.data = part("/contract/data"),
-                SET_POLICY_ACTION => {
-                    let change = args.get("type").and_then(Value::as_str).unwrap_or_default();
-                    if let Value::Object(claims) = part("/claims") {
-                        change_policy(&mut self.policy, change, &claims);
-                    }
-                }
                 _ => {}
             }
         }
+        self.policy = PolicyEdit::new(&self.contract, actions).apply(&self.policy);
         self
     }
 }
@@ -418,30 +395,6 @@ fn caveats_of(changes: &[&Value]) -> Vec<Caveat> {
         caveats.push(Caveat::BareRemoval);
     }
     caveats
-}
-
-/// Applies an `add`, `remove` or `replace` change to an attestation policy, as the constitution does. A value list that
-/// starts with a boolean replaces or removes the whole claim (see `withValues` and `withoutValues` in
-/// `constitution/claims.js`).
-pub fn change_policy(policy: &mut Map<String, Value>, change: &str, claims: &Map<String, Value>) {
-    if change == "replace" {
-        policy.clear();
-    }
-    let list = |value: &Value| value.as_array().cloned().unwrap_or_else(|| vec![value.clone()]);
-    for (name, given) in claims {
-        let given = list(given);
-        let is_boolean = given.first().is_some_and(Value::is_boolean);
-        let mut values = policy.get(name).filter(|_| !is_boolean).map(list).unwrap_or_default();
-        values.retain(|value| !given.contains(value));
-        if change != "remove" {
-            values.extend(given);
-        }
-        if values.is_empty() {
-            policy.shift_remove(name);
-        } else {
-            policy.insert(name.clone(), values.into());
-        }
-    }
 }
 
 #[cfg(test)]
@@ -576,26 +529,6 @@ mod tests {
     fn change(id: &str, kind: &str, claims: &Value) -> OpenProposal {
         let args = json!({"contractId": "trial", "type": kind, "claims": claims});
         (id.into(), vec![Action::new(SET_POLICY_ACTION, args)])
-    }
-
-    #[test]
-    fn d161_addition_is_checked_after_a_replacement_that_could_precede_it() {
-        let sound = json!({HOST_DATA: ["ab"], "x-ms-sevsnpvm-is-debuggable": [false]});
-        let hosts = json!({"trusted-host-operator": ["helio"]});
-        let bare = change("p", "add", &json!({"x-ms-sevsnpvm-is-debuggable": false}));
-        let replacement = change("r", "replace", &hosts);
-        let with = |open: &[&OpenProposal], scheduled: Option<&Value>| Deployments {
-            accepted: accepted(json!({}), sound.clone()),
-            open: open.iter().copied().cloned().collect(),
-            scheduled: scheduled.map(|policy| accepted(json!({}), policy.clone())),
-            is_complete: true,
-        };
-        assert!(!with(&[], None).has_late_addition(&bare.1));
-        assert!(with(&[&replacement], None).has_late_addition(&bare.1));
-        assert!(with(&[&bare], None).has_late_addition(&replacement.1));
-        assert!(with(&[], Some(&hosts)).has_late_addition(&bare.1));
-        assert!(!with(&[&replacement], None).has_late_addition(&change("p", "add", &sound).1));
-        assert!(!with(&[&change("r", "replace", &sound)], None).has_late_addition(&bare.1));
     }
 
     #[test]

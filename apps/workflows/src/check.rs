@@ -14,6 +14,7 @@ use client::{
     Action, ClientError, Member, NextPolicy, Service, TokenIssuers,
     custody::{Concern, RiskFinding},
 };
+use deployment::PendingChanges;
 use protocol::JsonFields as _;
 use serde::Serialize;
 use serde_json::{Map, Value};
@@ -56,6 +57,8 @@ pub(crate) struct ServiceState {
     pub(crate) policies: BTreeMap<String, Map<String, Value>>,
     /// Scheduled policy replacements, by contract.
     pub(crate) next_policies: BTreeMap<String, NextPolicy>,
+    /// The open and scheduled changes to those policies.
+    pub(crate) pending: Vec<PendingChanges>,
     /// Whether the caller's profile is strict.
     pub(crate) is_strict: bool,
 }
@@ -148,6 +151,9 @@ impl ServiceState {
             if !state.policies.contains_key(contract)
                 && let Some(status) = unless_refused(service.policy_status(contract).await)?
             {
+                state
+                    .pending
+                    .push(PendingChanges::read(contract, &status, service).await?);
                 state.policies.insert(contract.to_owned(), status.present.claims);
                 state
                     .next_policies
@@ -160,6 +166,14 @@ impl ServiceState {
     /// Like [`check_actions`], but uses state that has already been fetched.
     pub(crate) fn check(&self, actions: &[Action]) -> Vec<ProposalFinding> {
         let mut findings = policies::check(actions, self);
+        for overlap in self.pending.iter().filter_map(|pending| pending.overlap_with(actions)) {
+            // The service cannot tell that a change was overtaken while its proposal was on the way (D162).
+            let severity = match self.is_strict && overlap.is_overtaken {
+                true => Severity::Error,
+                false => Severity::Warning,
+            };
+            findings.push(ProposalFinding::new(severity, overlap.to_string()));
+        }
         findings.extend(issuers::check(actions, self));
         findings.extend(members::check(actions, self));
         findings.extend(arguments_of(actions, "set_contract").filter_map(|args| {

@@ -94,7 +94,7 @@ pub async fn check_proposal(
 ) -> client::Result<Vec<(Plan, Vec<DeploymentFinding>)>> {
     let plans = match Box::pin(deployment::plans_for_proposal(service, id, actions)).await {
         // A policy that is proposed together with its contract must not escape the comparison.
-        Err(ClientError::Refused { .. }) if !images.is_empty() => {
+        Err(ClientError::Refused { status: 400..=405, .. }) if !images.is_empty() => {
             deployment::plans_for_new_contracts(service, id, actions)
         }
         plans => plans?,

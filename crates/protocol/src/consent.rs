@@ -6,14 +6,16 @@
 
 mod message;
 mod policy;
+mod policy_edit;
 mod stored;
 mod votes;
 
 pub use message::{ConsentAction, ConsentItem, ConsentMessage, service_key_digest};
 pub use policy::{DelegatedClaims, ReleasePolicy, ScheduledClaims, claims_digest};
+pub use policy_edit::{PolicyEdit, change_policy};
 use serde::{Deserialize, Serialize};
 pub use stored::{InvalidRecord, SOFTWARE_RULES, VOTED_OPTIONS};
-pub use votes::{AppliedProposal, PolicyVote, VotedChange, policy_votes_since, record_policy_votes};
+pub use votes::{AppliedProposal, PolicyVote, RecordedVote, VotedChange, policy_votes_since, record_policy_votes};
 
 use crate::{Reason, custody::CustodyHead};
 

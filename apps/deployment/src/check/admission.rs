@@ -233,11 +233,6 @@ fn forbids_debugging(claims: &Map<String, Value>) -> bool {
     claims.get(IS_DEBUGGABLE).map(values).is_some_and(is_false)
 }
 
-/// Returns whether a policy has the two requirements without which it admits any container, or exposes its memory.
-pub(crate) fn restricts_containers(claims: &Map<String, Value>) -> bool {
-    claims.contains_key(HOST_DATA) && forbids_debugging(claims)
-}
-
 /// Reports the requirements of the policy `before` that `claims` drop or give another value, such as a minimum version.
 /// The other checks cover the claims that identify the workload and the utility VM.
 pub(crate) fn report_changed_requirements(

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use attestation::{EvidenceKind, policy::Kind};
 use client::Action;
 use deployment::change_policy;
-use protocol::JsonFields as _;
+use protocol::{JsonFields as _, consent::PolicyEdit};
 use serde_json::{Map, Value};
 
 use super::{ProposalFinding, ServiceState, Severity, arguments_of};
@@ -67,6 +67,12 @@ pub(super) fn check(actions: &[Action], state: &ServiceState) -> Vec<ProposalFin
     for contract in contracts {
         let of_contract = changes.iter().filter(|change| change.contract == contract);
         let (scheduled, immediate): (Vec<_>, Vec<_>) = of_contract.partition(|change| change.is_scheduled);
+        if PolicyEdit::new(contract, actions).is_ambiguous() {
+            findings.push(ProposalFinding::warning(
+                "this schedules a replacement and also makes other changes to the policy, so its effect depends on the \
+                 date of the last vote. Strict profiles' deposits would be withheld. Propose the changes separately",
+            ));
+        }
         for change in scheduled {
             findings.extend(check_result(Map::new(), &[change], state.is_strict));
         }

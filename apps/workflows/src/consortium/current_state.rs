@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use client::{
     Action, ContractState, LogEntry, Member, NextPolicy, Proposal, Service, Switch, TermsStatus, TokenIssuers,
 };
+use deployment::PendingChanges;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use serde::Serialize;
 use serde_json::{Map, Value};
@@ -51,6 +52,7 @@ pub struct CurrentContract {
     pub policy: Map<String, Value>,
     /// A scheduled replacement for the attestation policy, if any.
     pub next_policy: Option<NextPolicy>,
+    pub pending: PendingChanges,
     /// The names of the enabled contract options.
     pub options: BTreeSet<String>,
 }
@@ -189,6 +191,10 @@ impl CurrentState {
                 .clone()
                 .map(|(id, contract)| (id.clone(), contract.policy.clone()))
                 .collect(),
+            pending: contracts
+                .clone()
+                .map(|(_, contract)| contract.pending.clone())
+                .collect(),
             next_policies: contracts
                 .filter_map(|(id, contract)| Some((id.clone(), contract.next_policy.clone()?)))
                 .collect(),
@@ -263,6 +269,7 @@ async fn read_contract(id: &str, with_details: bool, service: &Service) -> clien
         status: None,
         policy: Map::new(),
         next_policy: None,
+        pending: PendingChanges::default(),
         options: BTreeSet::new(),
     };
     if !with_details || !contract.is_accepted() {
@@ -270,6 +277,7 @@ async fn read_contract(id: &str, with_details: bool, service: &Service) -> clien
     }
     contract.status = Some(service.contract_terms(id).await?);
     let policy = service.policy_status(id).await?;
+    contract.pending = PendingChanges::read(id, &policy, service).await?;
     contract.policy = policy.present.claims;
     contract.next_policy = policy.next;
     for option in OPTIONS {

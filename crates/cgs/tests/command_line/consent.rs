@@ -134,6 +134,43 @@ fn strict_deposit_follows_its_owners_votes() {
 }
 
 #[test]
+fn d162_last_voter_cannot_hold_an_addition_back_until_it_admits_any_container() {
+    let study = Study::new();
+    let Study { founder, birch, .. } = &study;
+    founder.run_json("contract create study --file study.json");
+    study.agree("contract propose study");
+    study.agree(&policy("study", &"ab".repeat(32)));
+    birch.run_line(PUT).expect_exit(0);
+    let propose = |line: &str| {
+        let proposed = birch.run_line(&format!("{line} --vote --output json"));
+        let outcome: serde_json::Value = serde_json::from_str(&proposed.out).unwrap();
+        (
+            outcome["proposal"]["proposalId"].as_str().unwrap().to_owned(),
+            proposed.err,
+        )
+    };
+    birch.write("harmless.json", &json!({"x-ms-sevsnpvm-is-debuggable": false}));
+    birch.write("enclave.json", &json!({"nitro-pcr0": "cd".repeat(48)}));
+    let (addition, _) = propose("policy propose study --file harmless.json");
+    let (replacement, warnings) = propose("policy replace study --file enclave.json --kind nitro");
+    assert!(
+        warnings.contains(&format!("together with proposal {addition:.12}")),
+        "{warnings}"
+    );
+    let refused = birch
+        .run_line("policy propose study --file harmless.json --vote")
+        .expect_exit(1);
+    assert!(refused.contains(&replacement[..12]), "{refused}");
+    for id in [replacement, addition] {
+        founder.run_line(&format!("proposal show {id}")).expect_exit(0);
+        founder.run_json(&format!("proposal vote {id} --accept"));
+    }
+    assert_eq!(study.release("study"), 403);
+    study.agree(&format!("policy replace study --host-data {HOST_DATA}"));
+    assert_eq!(study.release("study"), 200);
+}
+
+#[test]
 fn audit_report_says_who_has_suspended_the_contract() {
     let study = Study::new();
     let Study { founder, birch, .. } = &study;

@@ -114,7 +114,7 @@ fn unordered(values: &[Value]) -> BTreeSet<String> {
 
 /// Sorts all keys, and represents every number as a double, because responses format numbers as JavaScript does. The
 /// JSON parser limits the depth.
-fn canonical(value: &Value) -> Value {
+pub(super) fn canonical(value: &Value) -> Value {
     match value {
         Value::Number(number) => json!(number.as_f64().map(|number| number + 0.0)),
         Value::Array(items) => items.iter().map(canonical).collect(),

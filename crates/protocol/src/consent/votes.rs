@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use kv::{Tx, TxId, WriteSet};
+use kv::{Tx, WriteSet};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
@@ -41,6 +41,16 @@ pub struct PolicyVote {
     pub lifts_restriction: bool,
     /// Maps each party that the proposal moved to a new member ID to that ID.
     pub successors: BTreeMap<String, String>,
+}
+
+/// A [`PolicyVote`] with its place in the ledger.
+#[derive(Debug, Clone)]
+pub struct RecordedVote {
+    /// The proposal's ID, as a table key.
+    pub proposal: Vec<u8>,
+    /// The transaction that applied the proposal.
+    pub seqno: u64,
+    pub vote: PolicyVote,
 }
 
 /// The digests of the terms, or of an attestation policy, before and after a proposal.
@@ -96,18 +106,23 @@ pub fn record_policy_votes(tx: &mut Tx, before: &WriteSet, applied: AppliedPropo
     }
 }
 
-/// Returns a contract's votes from after the transaction `since`, each with its sequence number, in no particular order.
+/// Returns a contract's votes from after the sequence number `since`, oldest first.
 ///
 /// # Errors
 /// [`InvalidRecord`]
-pub fn policy_votes_since(tx: &mut Tx, contract: &str, since: TxId) -> Result<Vec<(u64, PolicyVote)>, InvalidRecord> {
+pub fn policy_votes_since(tx: &mut Tx, contract: &str, since: u64) -> Result<Vec<RecordedVote>, InvalidRecord> {
     let table = format!("{POLICY_VOTES}{contract}");
     let mut votes = Vec::new();
     for (proposal, record) in tx.entries(&table) {
-        if let Some(written) = tx.written(&table, &proposal).filter(|at| at.seqno > since.seqno) {
-            votes.push((written.seqno, parse(&table, &record)?));
+        if let Some(written) = tx.written(&table, &proposal).filter(|at| at.seqno > since) {
+            votes.push(RecordedVote {
+                proposal: proposal.to_vec(),
+                seqno: written.seqno,
+                vote: parse(&table, &record)?,
+            });
         }
     }
+    votes.sort_by_key(|recorded| recorded.seqno);
     Ok(votes)
 }
 

@@ -10,7 +10,7 @@ use deployment::{
     built_in::{self, ReleaseImages, Workload},
     change_policy,
 };
-use protocol::JsonFields as _;
+use protocol::{JsonFields as _, consent::PolicyEdit};
 use serde_json::{Map, Value, json};
 use workflows::{
     policy_change::{Operation, PolicyChange, SOFTWARE_PUBLISHER},
@@ -273,51 +273,21 @@ pub(super) async fn render_deployment_check(actions: &[Action], visit: &PageCont
         return Ok(None);
     };
     let service = visit.service();
-    let (data, voted, accepted) = tokio::join!(
-        service.contract(contract),
-        service.policy(contract),
-        service.deployment_spec(contract)
-    );
-    let data = data?.data;
-    let voted = voted?.claims;
-    let template = match spec.and_then(|arguments| arguments.pointer("/spec/data")) {
-        Some(template) => template.clone(),
-        None => accepted?.data,
-    };
-    let mut policy = voted.clone();
-    for change in arguments("set_clean_room_policy") {
-        let operation = change.text("type").unwrap_or_default();
-        if let Some(claims) = change.get("claims").and_then(Value::as_object) {
-            change_policy(&mut policy, operation, claims);
-        }
-    }
-    let connection = service.connection();
-    let urls: Vec<String> = connection.urls().map(str::to_owned).collect();
-    let consortium = Box::pin(deployment::Consortium::read(service)).await.ok();
-    let found = deployment::check(&deployment::CheckInput {
-        contract,
-        data: &data,
-        template: &template,
-        policy: &policy,
-        accepted_policy: Some(&voted),
-        service: Some(deployment::Service {
-            consortium: consortium.as_ref(),
-            urls: &urls,
-            certificate: connection.service(),
-        }),
-        release: None,
-    });
+    // The proposal has no ID yet.
+    let checking = Box::pin(workflows::deployments::check_proposal("", actions, &[], service));
+    let (voted, plans) = tokio::try_join!(service.policy(contract), checking)?;
+    let voted = voted.claims;
+    let policy = PolicyEdit::new(contract, actions).apply(&voted);
     // Describe the policy exactly as the voters will see it.
     let policy = match proposed_policy_part(contract, voted, policy.clone()) {
         Some(part) => format!("<p>{}</p>{}", escape(&part.note), part.body.0),
         None => format!("<p>The policy is unchanged.</p>{}", policy::html(&policy)?.0),
     };
-    let html = format!(
-        "<p><b>{}</b></p>{}<h3>Attestation policy</h3>{policy}",
-        findings::verdict(&found),
-        findings::html(&found)?.0
-    );
-    Ok(Some(Safe(html)))
+    let mut html = String::new();
+    for (_, found) in &plans {
+        html += &format!("<p><b>{}</b></p>{}", findings::verdict(found), findings::html(found)?.0);
+    }
+    Ok(Some(Safe(format!("{html}<h3>Attestation policy</h3>{policy}"))))
 }
 
 #[cfg(test)]

@@ -1,3 +1,5 @@
+mod overtaken;
+
 use std::collections::BTreeMap;
 
 use handler::Caller;
@@ -43,16 +45,33 @@ fn tied_world() -> DepositWorld {
     world
 }
 
-/// Applies a proposal with one action, for which only `voter` voted. `apply` stands for the constitution.
+/// The ID and text of an open proposal.
+type OpenProposal = (String, String);
+
+fn propose(world: &mut DepositWorld, name: &str, arguments: &[Value]) -> OpenProposal {
+    let id = world.seqno().to_string();
+    let actions = arguments.iter().map(|args| json!({ "name": name, "args": args }));
+    let text = json!({ "actions": actions.collect::<Value>() }).to_string();
+    world.tx.put(records::PROPOSALS, id.clone(), text.clone());
+    world.commit();
+    (id, text)
+}
+
 fn decide(world: &mut DepositWorld, voter: &str, (name, args): (&str, Value), apply: impl FnOnce(&mut Tx)) {
+    let proposal = propose(world, name, &[args]);
+    pass(world, voter, &proposal, 0, apply);
+}
+
+/// Applies a proposal for which only `voter` voted. `apply` stands for the constitution.
+fn pass(world: &mut DepositWorld, voter: &str, (id, text): &OpenProposal, time: i64, apply: impl FnOnce(&mut Tx)) {
     let before = world.tx.writes().clone();
     apply(&mut world.tx);
     let votes = BTreeMap::from([(OWNER.to_owned(), false), (voter.to_owned(), true)]);
     let applied = AppliedProposal {
-        id: &world.seqno().to_string(),
-        text: &json!({ "actions": [{ "name": name, "args": args }] }).to_string(),
+        id,
+        text,
         votes: &votes,
-        time: 0,
+        time,
     };
     record_policy_votes(&mut world.tx, &before, applied);
     world.commit();

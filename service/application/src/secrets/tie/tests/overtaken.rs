@@ -1,0 +1,138 @@
+//! The owner votes for every change, and another party chooses when each one passes.
+
+use protocol::consent::change_policy;
+
+use super::*;
+
+const DEBUG: &str = "x-ms-sevsnpvm-is-debuggable";
+const DATE: &str = "2100-01-01T00:00:00Z";
+
+fn change(verb: &str, claims: &Value) -> Value {
+    let from = (verb == "schedule").then_some(DATE);
+    json!({ "contractId": "c", "type": verb.replace("schedule", "replace"), "claims": claims, "from": from })
+}
+
+fn open(world: &mut DepositWorld, verb: &str, claims: &Value) -> OpenProposal {
+    propose(world, "set_clean_room_policy", &[change(verb, claims)])
+}
+
+/// Applies a proposal as the constitution would at the time `now`, which is [`NOW`] or [`LATER`].
+fn pass_at(world: &mut DepositWorld, proposal: &OpenProposal, now: u64) {
+    pass(world, OWNER, proposal, i64::try_from(now / 1000).unwrap(), |tx| {
+        let mut policy = release_policy::without_delegates(tx, "c", now).unwrap().claims;
+        for action in protocol::actions_in(&serde_json::from_str(&proposal.1).unwrap()) {
+            let verb = action.text("type").unwrap();
+            if action.text("from").is_some() && now == NOW {
+                tx.put(NEXT_POLICIES, "c", action.arguments.to_string());
+                continue;
+            }
+            if now == LATER || verb == "replace" {
+                tx.remove(NEXT_POLICIES, "c");
+            }
+            change_policy(&mut policy, verb, action.arguments["claims"].as_object().unwrap());
+        }
+        for (name, _) in tx.entries(&policy_table("c")) {
+            tx.remove(&policy_table("c"), name);
+        }
+        for (name, values) in policy {
+            tx.put(&policy_table("c"), name, values.to_string());
+        }
+    });
+}
+
+fn agree(world: &mut DepositWorld, verb: &str, claims: &Value) {
+    let proposal = open(world, verb, claims);
+    pass_at(world, &proposal, NOW);
+}
+
+fn tied_to(claims: &Value) -> DepositWorld {
+    let mut world = world();
+    agree(&mut world, "replace", claims);
+    world.put_tied("c");
+    world
+}
+
+fn image(host_data: &str) -> Value {
+    json!({ HOST_DATA: [host_data], DEBUG: [false] })
+}
+
+fn enclave() -> Value {
+    json!({ "nitro-pcr0": ["ab"] })
+}
+
+/// Changes nothing beside host data, and admits any container without it.
+fn harmless() -> Value {
+    json!({ DEBUG: [false] })
+}
+
+#[test]
+fn d162_addition_does_not_outlive_the_claims_that_made_it_harmless() {
+    for deposits_between in [false, true] {
+        let mut world = tied_to(&image("old"));
+        let addition = open(&mut world, "add", &harmless());
+        agree(&mut world, "replace", &enclave());
+        if deposits_between {
+            world.put_tied("c");
+        }
+        pass_at(&mut world, &addition, NOW);
+        assert_eq!(release(&world, "c"), WITHHELD);
+        agree(&mut world, "replace", &image(GOOD));
+        assert_eq!(release(&world, "c"), Ok(()));
+    }
+}
+
+#[test]
+fn d162_retired_kind_of_evidence_returns_only_with_all_its_claims() {
+    for (addition, expected) in [(harmless(), WITHHELD), (image(GOOD), Ok(()))] {
+        let mut world = tied_to(&image("old"));
+        agree(&mut world, "replace", &enclave());
+        agree(&mut world, "add", &addition);
+        assert_eq!(release(&world, "c"), expected);
+    }
+}
+
+#[test]
+fn d162_two_removals_do_not_approve_deleting_a_claim() {
+    let mut world = tied_to(&json!({ HOST_DATA: ["one", "two"], DEBUG: [false] }));
+    let removal = open(&mut world, "remove", &json!({ HOST_DATA: "one" }));
+    agree(&mut world, "remove", &json!({ HOST_DATA: "two" }));
+    pass_at(&mut world, &removal, NOW);
+    assert_eq!(release(&world, "c"), WITHHELD);
+}
+
+#[test]
+fn d162_addition_must_suit_both_the_current_and_the_scheduled_policy() {
+    for (current, scheduled, now) in [(image("old"), enclave(), LATER), (enclave(), image("next"), NOW)] {
+        for (addition, expected) in [(harmless(), WITHHELD), (image(GOOD), Ok(()))] {
+            let mut world = tied_to(&current);
+            agree(&mut world, "schedule", &scheduled);
+            let addition = open(&mut world, "add", &addition);
+            pass_at(&mut world, &addition, now);
+            assert_eq!(release(&world, "c"), expected, "{addition:?} before {scheduled}");
+        }
+    }
+}
+
+#[test]
+fn d162_proposal_cannot_overtake_itself() {
+    let mut world = tied_to(&image("old"));
+    let changes = [change("schedule", &enclave()), change("add", &harmless())];
+    let proposal = propose(&mut world, "set_clean_room_policy", &changes);
+    pass_at(&mut world, &proposal, LATER);
+    assert_eq!(release(&world, "c"), WITHHELD);
+}
+
+#[test]
+fn overlapping_changes_that_lose_nothing_stay_approved() {
+    let mut world = tied_to(&image("first"));
+    let addition = open(&mut world, "add", &json!({ HOST_DATA: GOOD }));
+    agree(&mut world, "replace", &image("second"));
+    agree(&mut world, "add", &json!({ HOST_DATA: "third" }));
+    agree(&mut world, "remove", &json!({ HOST_DATA: "second" }));
+    agree(&mut world, "schedule", &image("fourth"));
+    pass_at(&mut world, &addition, LATER);
+    assert_eq!(release(&world, "c"), Ok(()));
+    agree(&mut world, "remove", &harmless());
+    agree(&mut world, "add", &json!({ HOST_DATA: "fifth" }));
+    assert_eq!(release(&world, "c"), Ok(()));
+}
