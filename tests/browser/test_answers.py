@@ -294,6 +294,7 @@ def test_owner_is_warned_about_an_answer_from_its_previous_file(study: Study) ->
     use_folder("Your encrypted files go to", "")
     ada.goto(f"{CONTRACT}/tables/patients")
     ada.get_by_label("Drop a CSV file here").set_input_files(study.directory / "patients.csv")
+    ada.get_by_label("Stop using the current file now").uncheck()
     ada.get_by_role("button", name="Replace the file").click()
     expect(ada.get_by_text("which queries use until then")).to_be_visible()
     ada.goto(CONTRACT)
@@ -305,7 +306,30 @@ def test_owner_is_warned_about_an_answer_from_its_previous_file(study: Study) ->
     expect(study.birch.get_by_text("waiting for review by other parties")).to_be_visible(timeout=ANSWER_SECONDS * 1000)
     open_first(ada, f"An answer needs your review: {TITLE}.")
     expect(ada.get_by_text("No clean room has read your latest file for patients.")).to_be_visible()
+    ada.locator("summary", has_text="Reject").click()
+    ada.locator("details[open]").get_by_role("textbox").fill("The data is out of date.")
+    ada.get_by_role("button", name="Sign: reject").click()
+    expect(ada.get_by_text("This answer was rejected")).to_be_visible()
+    expect(ada.get_by_role("heading", level=1)).to_have_text(TITLE)
+
+    check_default_refresh_stops_the_previous_file(study)
     use_folder("Choose a folder for your encrypted files", str(study.directory / "tables"))
+
+
+def check_default_refresh_stops_the_previous_file(study: Study) -> None:
+    ada, birch = study.ada, study.birch
+    ada.goto(f"{CONTRACT}/tables/patients")
+    ada.get_by_label("Drop a CSV file here").set_input_files(study.directory / "patients.csv")
+    ada.get_by_role("button", name="Replace the file").click()
+    expect(ada.get_by_text("Queries on the table fail until the file is there")).to_be_visible()
+    open_analysis(birch)
+    birch.get_by_role("button", name="Sign: run this query").click()
+    birch.get_by_role("button", name="Sign: run this query again").click()
+    expect(birch.get_by_text("The query failed before any budget was used")).to_be_visible()
+
+    with ada.expect_download() as download:
+        ada.get_by_role("link", name="patients.age").click()
+    download.value.save_as(study.directory / "tables" / download.value.suggested_filename)
 
 
 def test_a_trusted_host_needs_no_deployment(study: Study) -> None:

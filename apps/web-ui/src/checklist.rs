@@ -21,6 +21,7 @@ use crate::{
     page::render,
     questions::catalog::{self, PendingAnalysis},
     rich_text::RichText,
+    tables::table_url,
     text::{segment, short},
     text_pages::TextPages as _,
 };
@@ -91,7 +92,7 @@ async fn html(
     // The inbox does not list these, so they must not be cut off.
     let deliveries = undelivered.unwrap_or_default().iter().map(|table| TaskRow {
         text: RichText::from_text("Check that the clean room has your latest file for ").add_name(table),
-        address: format!("{}/tables/{}", Tab::Overview.url(contract), segment(table)),
+        address: table_url(contract, table),
         command: None,
     });
     let unchecked = undelivered.is_none().then(|| TaskRow {

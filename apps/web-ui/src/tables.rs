@@ -128,7 +128,7 @@ fn new_table_url(contract: &str, file: &str) -> String {
     format!("/ui/contracts/{}/new-table/{}", segment(contract), segment(file))
 }
 
-fn table_url(contract: &str, name: &str) -> String {
+pub(crate) fn table_url(contract: &str, name: &str) -> String {
     format!("{}/{}", tables_url(contract), segment(name))
 }
 

@@ -91,6 +91,8 @@ pub(crate) struct PendingUpload {
     pub(crate) is_countersigned: bool,
     /// Whether the owner accepts that the service will hold a key that the owner's key service has held so far.
     pub(crate) moves_key: bool,
+    /// Whether the table gets a new key, even if its current key could open the file.
+    pub(crate) rotates_key: bool,
     /// The name that the owner has entered for a data set, or an empty string.
     pub(crate) data_name: String,
     /// Whether the data set replaces a secret that was stored in another way.
@@ -150,6 +152,7 @@ struct UploadFields {
     is_raw: bool,
     leaves_out: bool,
     moves_key: bool,
+    rotates_key: bool,
     is_countersigned: bool,
     host_choice: String,
     read_at: Option<Precondition>,
@@ -164,6 +167,7 @@ impl UploadFields {
             "accept-columns" => self.accepts_columns = true,
             "raw" => self.is_raw = true,
             "countersign" => self.is_countersigned = true,
+            "new-key" => self.rotates_key = true,
             LEAVE_OUT => self.leaves_out = true,
             MOVE_KEY => self.moves_key = true,
             host_permission::FIELD => self.host_choice = value,
@@ -360,6 +364,7 @@ impl PendingUploads {
             host_choice: fields.host_choice,
             is_countersigned: fields.is_countersigned,
             moves_key: fields.moves_key,
+            rotates_key: fields.rotates_key,
             data_name: fields.data_name,
             is_replacing: fields.is_replacing,
             accepts_columns: fields.accepts_columns,
@@ -492,6 +497,7 @@ pub(crate) mod tests {
             host_choice: String::new(),
             is_countersigned: false,
             moves_key: false,
+            rotates_key: false,
             data_name: String::new(),
             is_replacing: false,
             accepts_columns: false,

@@ -206,7 +206,7 @@ async fn load_result(view: ContractContext<'_>, id: &str) -> Result<ResultView> 
     let change = changes?.pop();
     let time = change.as_ref().and_then(|change| change.time);
     let result = result?;
-    let run = match result.has_content {
+    let run = match can_be_answer(&result) {
         true => RunDetails::load(view, id).await?,
         false => None,
     };
@@ -248,6 +248,11 @@ pub(super) async fn show(
     Ok(approval_page(StatusCode::OK, &page))
 }
 
+/// Returns whether a result can belong to a query or a run. A rejection deletes the content that would show this.
+fn can_be_answer(result: &client::CleanRoomResult) -> bool {
+    result.has_content || result.state == ResultState::Rejected
+}
+
 impl<'a> OneResultPage<'a> {
     async fn new(
         visit: &PageContext,
@@ -255,7 +260,7 @@ impl<'a> OneResultPage<'a> {
         shown: &'a ResultView,
         answers: ReviewPanel<'_>,
     ) -> Result<Self> {
-        let question = if shown.result.has_content && shown.run.is_none() {
+        let question = if can_be_answer(&shown.result) && shown.run.is_none() {
             question_for_result(visit, view.contract, &shown.result.id).await?
         } else {
             None

@@ -30,8 +30,8 @@ pub(super) struct OwnerView {
     pub(super) shares_key: bool,
     /// Where a new file would go.
     pub(super) destination: Destination,
-    /// Whether a new file would keep the current key, unless the owner changes the permission for trusted hosts.
-    pub(super) keeps_key: bool,
+    /// Whether a new file can keep the current key, unless the owner changes the permission for trusted hosts.
+    pub(super) can_keep_key: bool,
     /// Whether the owner's key service holds the current key.
     pub(super) has_key_service: bool,
     /// The contract's trusted hosts, and whether they can receive the current key.
@@ -65,7 +65,7 @@ impl OwnerView {
         }
         let destination = Destination::read(agent);
         let owner = AgentOwner::new(agent);
-        let keeps_key = matches!(destination, Destination::Unset)
+        let can_keep_key = matches!(destination, Destination::Unset)
             && !needs_new_key(visit, name)
             && (recorded.has_reusable_key(contract, &owner.on(service)).await)
                 .map_err(|why| to_client_error(why, FAILED))?;
@@ -77,7 +77,7 @@ impl OwnerView {
                 None => false,
             },
             shares_key: data.is_some_and(ProvidedData::shares_key),
-            keeps_key,
+            can_keep_key,
             risks: deposit_notice(visit, contract).await?,
             has_key_service: grant.has_key_service,
             host,
