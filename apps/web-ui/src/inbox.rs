@@ -90,6 +90,8 @@ struct InboxLists {
     headline: Option<Headline>,
     /// Whether the headline only informs the viewer, as a released result does.
     is_notice_first: bool,
+    /// Whether the viewer has a vote, without which its agenda is always empty.
+    has_agenda: bool,
     /// Pending items other than the proposal shown at the top.
     waiting: Vec<InboxRow>,
     /// Number of pending items omitted from the list.
@@ -119,6 +121,8 @@ enum Headline {
     /// The viewer founded the service, so there is no invitation to accept.
     Founder,
     Nothing,
+    /// Nothing was found, but not every contract has been examined.
+    Unchecked,
     /// The service is not yet open, and the member has proposed opening it.
     Opening,
     Closed,
@@ -169,6 +173,9 @@ impl InboxLists {
             .collect();
         if matches!(self.headline, Some(Headline::Nothing)) && reminders.iter().any(|next| next.contract.is_some()) {
             self.headline = Some(Headline::First(self.steps.remove(0)));
+        }
+        if matches!(self.headline, Some(Headline::Nothing)) && self.has_agenda && !agenda.is_complete {
+            self.headline = Some(Headline::Unchecked);
         }
         let is_carry_over = |listed: &&ListedTask| matches!(listed.task.action.subject(), Some(Subject::CarryOver(..)));
         if let Some(Headline::First(first)) = &mut self.headline
@@ -255,6 +262,7 @@ impl InboxLists {
         };
         Ok(Self {
             headline,
+            has_agenda: context.my_record().is_some_and(Member::decides),
             is_notice_first: shown.is_none() && errands == 0 && listed.first().is_some_and(|item| is_notice(item)),
             waiting,
             more,
@@ -613,6 +621,35 @@ mod tests {
                 !["<i>", "<b>", "<u>"].iter().any(|markup| html.contains(markup)),
                 "{kind}: {html}"
             );
+        }
+    }
+
+    #[test]
+    fn unread_agenda_is_not_an_all_clear() {
+        for (has_agenda, is_complete, is_clear) in [(true, true, true), (true, false, false), (false, false, true)] {
+            let lists = InboxLists {
+                headline: Some(Headline::Nothing),
+                is_notice_first: false,
+                has_agenda,
+                waiting: Vec::new(),
+                more: 0,
+                asked: Vec::new(),
+                steps: Vec::new(),
+                news: Safe(String::new()),
+                mine: Vec::new(),
+                more_mine: 0,
+                decided: Vec::new(),
+                decisions: 0,
+                count: 0,
+                me: "ada".into(),
+            };
+            let mut agenda = Agenda::default();
+            agenda.is_complete = is_complete;
+            let html = lists
+                .with_reminders(&agenda, &client::Inbox::default())
+                .render()
+                .unwrap();
+            assert_eq!(html.contains("all caught up"), is_clear, "{html}");
         }
     }
 }
