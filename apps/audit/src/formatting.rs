@@ -68,7 +68,7 @@ pub(crate) fn readable_bytes(bytes: &[u8]) -> String {
 /// Formats a phrase as plain text. Names are quoted, so that a name containing a comma is not mistaken for two members.
 pub(crate) fn format_phrase(phrase: &Phrase) -> String {
     let part = |part: &Part| match part {
-        Part::Text(text) => text.clone(),
+        Part::Text(text) | Part::Jargon(text) => text.clone(),
         Part::Name(name) => quoted(name),
     };
     phrase.parts().iter().map(part).collect()

@@ -299,7 +299,7 @@ fn checks_for_property(property: Property, findings: &[&Finding], assessment: &A
         // These findings can begin with the name of a member or contract, or with a digest.
         Property::Deposits | Property::Risks | Property::EarlierRules => {
             let check =
-                |finding: &&Finding| PropertyCheck::new(label, finding.level, sentence_of_finding(&finding.text));
+                |finding: &&Finding| PropertyCheck::new(label, finding.level, sentence_of_finding(finding.subject()));
             return findings.iter().map(check).collect();
         }
         Property::Certificates => return certificate_checks(findings),
@@ -318,7 +318,7 @@ fn checks_for_property(property: Property, findings: &[&Finding], assessment: &A
         | Property::RecoveryDrills
         | Property::ReadAccess => findings
             .iter()
-            .map(|finding| sentence(&finding.text))
+            .map(|finding| sentence(finding.subject()))
             .collect::<Vec<_>>()
             .join(" "),
     };
@@ -527,7 +527,7 @@ mod tests {
             "AMD_SEV_SNP_v1",
             &[
                 (PROGRAM_ATTESTED, Level::Good, "why"),
-                (RISK, Level::Warning, risk),
+                (RISK, Level::Warning, &format!("{risk} (sole-decryptor)")),
                 (RISK, Level::Warning, "the CA key is stale"),
             ],
         );

@@ -323,9 +323,11 @@ async fn removed_terms(now: &CurrentText, visit: &PageContext) -> client::Result
         .flatten()
         .filter(|change| !change.removed.is_empty());
     let warnings = removals.map(|change| {
-        let (label, removed) = (change.label, change.removed.join("; "));
+        let removed: Vec<String> = change.removed.iter().map(workflows::Phrase::plain).collect();
         ProposalFinding::warning(format!(
-            "this draft removes or changes a term of {replaced}. {label}: {removed}"
+            "this draft removes or changes a term of {replaced}. {}: {}",
+            change.label,
+            removed.join("; ")
         ))
     });
     Ok(warnings.collect())

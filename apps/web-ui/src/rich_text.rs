@@ -56,7 +56,8 @@ impl RichText {
     pub(crate) fn add_phrase(self, phrase: &Phrase) -> Self {
         phrase.parts().iter().fold(self, |sentence, part| match part {
             Part::Name(name) => sentence.add_name(name),
-            Part::Text(text) => sentence.add_text(&crate::text::without_rho(text)),
+            Part::Text(text) => sentence.add_text(text),
+            Part::Jargon(_) => sentence,
         })
     }
 

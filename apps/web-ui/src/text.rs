@@ -164,15 +164,10 @@ pub(crate) fn segment(text: &str) -> String {
 pub(crate) fn phrase(phrase: &Phrase) -> Safe<String> {
     let part = |part: &Part| match part {
         Part::Name(text) => name(text),
-        Part::Text(text) => escape(&without_rho(text)),
+        Part::Text(text) => escape(text),
+        Part::Jargon(_) => String::new(),
     };
     Safe(phrase.parts().iter().map(part).collect())
-}
-
-/// Removes the unit rho from wording that cgs has generated. Pages explain such a budget by its epsilon and its risk.
-pub(crate) fn without_rho(generated: &str) -> String {
-    let words = generated.split_inclusive(' ');
-    words.filter(|word| *word != "rho ").collect()
 }
 
 #[cfg(test)]

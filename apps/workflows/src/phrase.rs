@@ -18,6 +18,8 @@ pub enum Part {
     Text(String),
     /// A party-chosen name or an ID.
     Name(String),
+    /// A technical term with its trailing space, which pages for non-specialists leave out.
+    Jargon(String),
 }
 
 impl Phrase {
@@ -48,6 +50,11 @@ impl Phrase {
         self
     }
 
+    /// Creates a phrase from party-supplied text that must not be shortened.
+    pub(crate) fn verbatim(text: String) -> Self {
+        Self(vec![Part::Name(text)])
+    }
+
     pub(crate) fn name(mut self, name: &str) -> Self {
         let more = if name.chars().nth(MAX_NAME_CHARS).is_some() {
             "…"
@@ -58,6 +65,18 @@ impl Phrase {
             name.chars().take(MAX_NAME_CHARS).chain(more.chars()).collect(),
         ));
         self
+    }
+
+    pub(crate) fn jargon(mut self, term: &str) -> Self {
+        self.0.push(Part::Jargon(term.to_owned()));
+        self
+    }
+
+    /// Returns the wording without any [`Part::Jargon`].
+    #[must_use]
+    pub fn plain(&self) -> String {
+        let parts = self.0.iter().filter(|part| !matches!(part, Part::Jargon(_)));
+        Self(parts.cloned().collect()).to_string()
     }
 
     /// Appends a time from a proposal. A value that does not look like a time is treated as party-supplied text.
@@ -99,6 +118,7 @@ impl Phrase {
         next.0.into_iter().fold(self, |phrase, part| match part {
             Part::Text(text) => phrase.text(&text),
             Part::Name(name) => phrase.name(&name),
+            Part::Jargon(term) => phrase.jargon(&term),
         })
     }
 }
@@ -106,7 +126,7 @@ impl Phrase {
 impl fmt::Display for Phrase {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.iter().try_for_each(|part| match part {
-            Part::Text(text) | Part::Name(text) => f.write_str(text),
+            Part::Text(text) | Part::Name(text) | Part::Jargon(text) => f.write_str(text),
         })
     }
 }

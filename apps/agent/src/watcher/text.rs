@@ -385,7 +385,7 @@ fn kind_label(item: &InboxItem) -> &'static str {
 /// Renders a phrase as plain text with its names sanitised.
 fn sanitise_phrase(phrase: &Phrase) -> String {
     let part = |part: &Part| match part {
-        Part::Text(text) => text.clone(),
+        Part::Text(text) | Part::Jargon(text) => text.clone(),
         Part::Name(name) => without_markup(name),
     };
     phrase.parts().iter().map(part).collect()

@@ -113,10 +113,10 @@ impl BudgetFields {
     pub(super) fn meaning(&self) -> Result<String, String> {
         let budget = self.budget()?;
         let described = describe(budget.total(), budget.unit.as_ref());
-        Ok(match &described.risk {
-            Some(risk) => format!(
-                "All answers together use at most {}. For example, {risk}.",
-                crate::text::without_rho(&described.to_string())
+        Ok(match described.epsilon.as_ref().zip(described.risk.as_ref()) {
+            Some((epsilon, risk)) => format!(
+                "All answers together use at most {} ({epsilon}). For example, {risk}.",
+                format_amount(budget.total())
             ),
             None => format!(
                 "All answers together use at most epsilon {described}. This budget stays in epsilon, because an \

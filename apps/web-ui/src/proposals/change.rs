@@ -10,7 +10,7 @@ use askama::{Template, filters::Safe};
 use client::{ClientError, Names, Service, Write};
 use protocol::tables::CONTRACT_TERMS;
 use serde_json::Value;
-use workflows::terms::comparison::TermChange;
+use workflows::terms::{amendment::admits_only_trusted_hosts, comparison::TermChange};
 use workflows::{check::ProposalFinding, decisions::ProposalDecision, purpose::Purpose, terms::comparison::pair_up};
 
 use super::details::ProposalDetails;
@@ -119,17 +119,19 @@ async fn decision(details: &ProposalDetails, visit: &PageContext) -> Result<Opti
 /// Returns a section with the provisions that a replacement removes, and one with those that it adds.
 fn changed_terms(decision: &ProposalDecision) -> Vec<ChangeSection> {
     let replacements = &decision.changes.replacements;
-    let section = |title, provisions: fn(&TermChange) -> &[String]| {
+    let section = |title, provisions: fn(&TermChange) -> &[workflows::Phrase]| {
         let changes = replacements
             .iter()
             .flat_map(|replacement| replacement.changes.iter().flatten());
         let items = changes.flat_map(|change| {
-            let item = |provision| format!("<li>{}: {}</li>", escape(&change.label), escape(provision));
-            provisions(change)
-                .iter()
-                .map(String::as_str)
-                .map(item)
-                .collect::<Vec<_>>()
+            let item = |provision| {
+                format!(
+                    "<li>{}: {}</li>",
+                    escape(&change.label),
+                    crate::text::phrase(provision).0
+                )
+            };
+            provisions(change).iter().map(item).collect::<Vec<_>>()
         });
         let items: String = items.collect();
         (!items.is_empty()).then(|| ChangeSection::new(title, "", Safe(format!("<ul>{items}</ul>"))))
@@ -215,13 +217,7 @@ async fn deployments(details: &ProposalDetails, service: &Service) -> Result<Vec
         plans => plans?,
     };
     // A trusted host runs without a deployment, so the check could only report that there is none.
-    let needs_deployment = |plan: &deployment::Plan| {
-        plan.template.as_object().is_some_and(|template| !template.is_empty())
-            || plan
-                .policy
-                .keys()
-                .any(|claim| claim != attestation::TrustedOperator::CLAIM)
-    };
+    let needs_deployment = |plan: &deployment::Plan| plan.has_template() || !admits_only_trusted_hosts(&plan.policy);
     let is_wrong = |finding: &deployment::DeploymentFinding| finding.level == deployment::Level::Wrong;
     let part = |(_, found): (deployment::Plan, Vec<deployment::DeploymentFinding>)| {
         Ok(ChangeSection::new(

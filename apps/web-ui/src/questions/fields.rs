@@ -5,6 +5,7 @@ use strict_input::amount::Amount;
 use workflows::{
     analyses::{DEFAULT_SMALLEST_GROUP, cost::amount_in_unit, default_amount},
     answers::Language,
+    privacy::format_amount,
 };
 
 use super::{
@@ -158,7 +159,10 @@ impl PrivacyFields {
         // Always offer the current amount, so that the list shows what the analysis charges.
         let chosen = Amount::parse(&choices.value_or("amount", default_amount(language)));
         amounts.extend(chosen.filter(|chosen| !amounts.contains(chosen)));
-        let label = |amount: &Amount| crate::text::without_rho(&amount_in_unit(*amount, language));
+        let label = |amount: &Amount| match language {
+            Language::People1 => amount_in_unit(*amount, language),
+            Language::People2 | Language::People3 => format_amount(*amount),
+        };
         let option = |amount: &Amount| SelectOption::new(amount.to_string(), label(amount));
         let options: Vec<SelectOption> = amounts.iter().map(option).collect();
         let chosen = chosen.map(|amount| amount.to_string()).unwrap_or_default();

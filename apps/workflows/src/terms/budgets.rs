@@ -67,6 +67,7 @@ impl Phrase {
         let text = privacy::describe(amount, unit).amount;
         match unit {
             Some(BudgetUnit::Unknown(_)) => self.name(&text),
+            Some(BudgetUnit::Rho) => self.jargon("rho ").text(&privacy::format_amount(amount)),
             _ => self.text(&text),
         }
     }

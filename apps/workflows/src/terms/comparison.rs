@@ -30,8 +30,8 @@ pub struct Replacement {
 #[derive(Debug)]
 pub struct TermChange {
     pub label: String,
-    pub removed: Vec<String>,
-    pub added: Vec<String>,
+    pub removed: Vec<Phrase>,
+    pub added: Vec<Phrase>,
 }
 
 impl Replacement {
@@ -112,7 +112,8 @@ fn purpose_change(before: StatedPurpose, after: StatedPurpose) -> Option<TermCha
     let (StatedPurpose::Readable(before), StatedPurpose::Readable(after)) = (before, after) else {
         return None;
     };
-    let provisions = |purpose: Option<Purpose>| purpose.iter().map(Purpose::to_string).collect();
+    let provisions =
+        |purpose: Option<Purpose>| Vec::from_iter(purpose.map(|purpose| Phrase::default().text(&purpose.to_string())));
     (before != after).then(|| TermChange {
         label: PURPOSE.to_owned(),
         removed: provisions(before),
@@ -121,7 +122,7 @@ fn purpose_change(before: StatedPurpose, after: StatedPurpose) -> Option<TermCha
 }
 
 /// Returns the provisions of `term` that `other` lacks.
-fn only_in(term: Option<&TermDescription>, other: Option<&TermDescription>) -> Vec<String> {
+fn only_in(term: Option<&TermDescription>, other: Option<&TermDescription>) -> Vec<Phrase> {
     let Some(term) = term else { return Vec::new() };
     let is_missing = |phrase: &&Phrase| other.is_none_or(|other| !other.phrases.contains(phrase));
     let raw = term
@@ -131,8 +132,8 @@ fn only_in(term: Option<&TermDescription>, other: Option<&TermDescription>) -> V
     term.phrases
         .iter()
         .filter(is_missing)
-        .map(Phrase::to_string)
-        .chain(raw)
+        .cloned()
+        .chain(raw.map(Phrase::verbatim))
         .collect()
 }
 
@@ -159,7 +160,11 @@ mod tests {
         let labels: Vec<&str> = found.iter().map(|change| change.label.as_str()).collect();
         assert_eq!(labels, ["End", "Results", "Release limits", "Budgets", "Text", "moon"]);
         assert!(found.iter().all(|change| change.removed.len() == 1), "{found:?}");
-        assert!(found[1].added[0].starts_with("results do not need approval"));
+        assert!(
+            found[1].added[0]
+                .to_string()
+                .starts_with("results do not need approval")
+        );
     }
 
     #[test]
@@ -168,8 +173,9 @@ mod tests {
         let before = json!({"budgets": [kept, {"name": "people", "most": 1000, "onlyApproved": true}]});
         let after = json!({"budgets": [{"name": "people", "most": 1000}, kept], "spark": true});
         let [budgets, spark] = compare(&before, &after).try_into().unwrap();
-        assert_eq!(budgets.removed, ["people: 1; only approved analyses"]);
-        assert_eq!(budgets.added, ["people: 1"]);
+        let texts = |phrases: &[Phrase]| phrases.iter().map(Phrase::to_string).collect::<Vec<_>>();
+        assert_eq!(texts(&budgets.removed), ["people: 1; only approved analyses"]);
+        assert_eq!(texts(&budgets.added), ["people: 1"]);
         assert_eq!((spark.removed.len(), spark.added.len()), (0, 1));
     }
 }

@@ -5,7 +5,9 @@ use std::collections::BTreeMap;
 use protocol::{consent::DepositState, custody::Risk};
 
 use super::{
-    finding::{CUSTODY, DEPOSITS, EARLIER_CONSTITUTIONS, Finding, Level, QUORUMS, RECOVERY_KEY, RISK, SERVICE_KEY},
+    finding::{
+        CUSTODY, DEPOSITS, EARLIER_CONSTITUTIONS, Finding, Level, QUORUMS, RECOVERY_KEY, RISK, SERVICE_KEY, risk_suffix,
+    },
     powers::Power,
 };
 use crate::{
@@ -146,7 +148,8 @@ fn describe_risk(risk: &RiskFinding, is_strict: bool) -> Option<Finding> {
     } else {
         ""
     };
-    Some(Finding::new(level, what, format!("{risk}{accepted}")))
+    let name = risk.risk.map(risk_suffix).unwrap_or_default();
+    Some(Finding::new(level, what, format!("{}{accepted}{name}", risk.text)))
 }
 
 /// Returns one finding for each set of deposits that the same groups can decrypt.

@@ -1,5 +1,6 @@
 //! The outcome of a single check in an assessment, and its severity.
 
+use protocol::custody::Risk;
 use serde::Serialize;
 
 /// Name of the finding which warns that a node's launch measurement may not cover cgs.
@@ -76,6 +77,10 @@ pub(super) const RENEWABLE: &str = "; the members can vote to renew it";
 
 pub(super) const FOR_ANY_AUDIENCE: &str = " are accepted for any audience";
 
+pub(super) fn risk_suffix(risk: Risk) -> String {
+    format!(" ({risk})")
+}
+
 /// Severity of a finding, in ascending order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "kebab-case")]
@@ -113,12 +118,15 @@ impl Finding {
     }
 
     /// Returns the factual part of the message without the advice: when a certificate expires, which issuers' tokens
-    /// are accepted, or where private keys were found.
+    /// are accepted, where private keys were found, or a risk without the name that `--accept` takes.
     #[must_use]
     pub fn subject(&self) -> &str {
         let subject = match self.what {
             PRIVATE_KEYS => self.text.split_once(": ").map(|(_, places)| places),
             TOKEN_AUDIENCE => self.text.split_once(FOR_ANY_AUDIENCE).map(|(tokens, _)| tokens),
+            RISK | CUSTODY | RECOVERY_KEY => Risk::ALL
+                .into_iter()
+                .find_map(|risk| self.text.strip_suffix(&risk_suffix(risk))),
             _ => self.text.strip_suffix(RENEWABLE),
         };
         subject.unwrap_or(&self.text)
