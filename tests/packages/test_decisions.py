@@ -29,6 +29,7 @@ def contract(name: str, purpose: str) -> tuple[str, str]:
     return HOST, f"cgs contract propose {name} --file text.md --for {purpose} {owners} --host-here --vote"
 
 
+BUDGET = "privacy of people: rho 2"
 DECISIONS = [
     Decision(
         "proposal",
@@ -82,8 +83,8 @@ DECISIONS = [
     ),
     Decision(
         "proposal",
-        [(HOST, "cgs contract amend stats --file other.md --until 2099-01-01 --vote")],
-        ["Anything may leave.", "the last day is 31 December 2098", "privacy of people carries over"],
+        [(HOST, f"cgs contract amend stats --file other.md --until 2099-01-01 --budget '{BUDGET}' --vote")],
+        ["Anything may leave.", "the last day is 31 December 2098", "privacy of people carries over", BUDGET],
     ),
     Decision(
         "proposal",
@@ -165,6 +166,7 @@ def test_terminal_and_web_ui_show_the_same_facts(tmp_path: Path) -> None:
                 if place == "web UI":
                     # Pages state the same amounts without naming their unit.
                     facts = [fact.replace("rho ", "") for fact in facts]
+                    assert BUDGET not in text
                 missing += [f"{place}: {fact}\n{text}" for fact in facts if normalised(fact) not in normalised(text)]
 
             # A script signs only what has this digest.
@@ -191,7 +193,7 @@ def test_owner_carries_a_job_over_in_the_web_ui(tmp_path: Path) -> None:
             owner.type("cgs review")
         ada.run("cgs data provide study patients.csv --allow-trusted-host")
         ada.run("cgs job propose study count.sql --runs 3 --vote")
-        everybody[HOST].run("cgs contract amend study --file text.md --until 2099-01-01 --vote")
+        everybody[HOST].run("cgs contract amend study --until 2099-01-01 --vote")
         for owner in (ada, birch):
             [vote] = re.findall(r"^to approve: (.*)$", owner.run("cgs review"), re.MULTILINE)
             owner.run(vote)

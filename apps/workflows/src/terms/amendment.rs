@@ -40,6 +40,15 @@ pub fn replacing(contract: &str, in_force: Terms, changes: Terms) -> Terms {
     terms
 }
 
+/// Returns whether `changes` introduce an expiry date or a kind of limit, which an extension cannot do. Another limit of a
+/// known kind is more likely a mistyped increase.
+#[must_use]
+pub fn adds_restriction(in_force: &Terms, changes: &Terms) -> bool {
+    let mut limits = changes.limits.iter();
+    (changes.valid_until.is_some() && in_force.valid_until.is_none())
+        || limits.any(|limit| in_force.limits.iter().all(|known| known.kind != limit.kind))
+}
+
 /// Returns the ID that follows a contract's: `study-2` after `study`, and `study-3` after that.
 #[must_use]
 pub fn next_id(contract: &str) -> String {
@@ -99,6 +108,16 @@ mod tests {
         let changes = Terms::from_json_lossy(&json!({"budgets": [{"name": "privacy", "most": 2000}]}));
         assert_eq!(replacing("b", terms(1000, "a"), Terms::default()), terms(1000, "b"));
         assert_eq!(replacing("b", terms(1000, "a"), changes), terms(2000, "b"));
+    }
+
+    #[test]
+    fn only_a_first_expiry_date_or_limit_is_a_new_restriction() {
+        let end = Terms::from_json_lossy(&json!({"validUntil": "2099-01-01T00:00:00Z"}));
+        let limit = |kind, most| Terms::from_json_lossy(&json!({"limits": [{"kind": kind, "most": most}]}));
+        assert!(adds_restriction(&limit("token", 5), &end));
+        assert!(adds_restriction(&limit("token", 5), &limit("secret", 5)));
+        assert!(!adds_restriction(&limit("token", 5), &limit("token", 9)));
+        assert!(!adds_restriction(&end, &end));
     }
 
     #[test]

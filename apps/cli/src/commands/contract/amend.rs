@@ -34,10 +34,10 @@ use crate::{
 ///   cgs contract amend study --until 2027-12-31 --vote
 ///   cgs contract amend study --budget "privacy of people: rho 2"
 ///
-/// A new owner or a new text needs a replacement, which gets the next ID, such as study-2. It copies
-/// the terms and the attestation policy, and inherits the data, the consent and the spent budget. The
-/// owners then sign their tables, queries and jobs again with `cgs review`. Approved results stay
-/// available to their original recipients, under the old ID.
+/// A new owner, a new text, a first expiry date or first limit needs a replacement, which gets the next
+/// ID, such as study-2. It copies the terms and the attestation policy, and inherits the data, the
+/// consent and the spent budget. The owners then sign their tables, queries and jobs again with `cgs
+/// review`. Approved results stay available to their original recipients, under the old ID.
 ///
 ///   cgs contract amend study --add-owner cedar --vote
 #[derive(Debug, clap::Args)]
@@ -61,17 +61,33 @@ pub(crate) struct AmendArgs {
 }
 
 pub(super) async fn run(args: &AmendArgs, session: &Session, context: &Context) -> Result {
-    if !args.owners.is_empty() || args.file.is_some() {
+    if !args.owners.is_empty() || args.file.is_some() || adds_restriction(&args.extension, session).await? {
         return args.risks.deposit(context, replace(args, session, context)).await;
     }
     if args.replacement.is_some() || args.hosts.is_given() {
         return Err(argument!(
-            "--as and --node-host describe a replacement, so they need --add-owner or --file"
+            "--as and --node-host describe a replacement, but this change is made in place"
         ));
     }
     args.risks
         .deposit(context, write::extend(&args.extension, session, context))
         .await
+}
+
+async fn adds_restriction(args: &ExtendArgs, session: &Session) -> Result<bool> {
+    // A replacement would drop the options that only an extension has.
+    if args.ends.is_empty() || !args.parties.is_empty() || !args.first.is_empty() {
+        return Ok(false);
+    }
+    session.require_accepted(&args.id).await?;
+    let (status, members) = tokio::try_join!(session.contract_terms(&args.id), session.members())?;
+    let mut changes = Terms::default();
+    args.ends
+        .add_to(&mut changes, &MemberDirectory::new(members), session.me())?;
+    Ok(amendment::adds_restriction(
+        &workflows::terms::in_force(&status),
+        &changes,
+    ))
 }
 
 async fn replace(args: &AmendArgs, session: &Session, context: &Context) -> Result {

@@ -150,11 +150,11 @@ pub(crate) struct ExtendArgs {
     pub(super) ends: ExpiryAndLimitArgs,
     /// Transfer a party's role to another member; can be repeated
     #[arg(long = "new-id", value_name = "PARTY=MEMBER")]
-    parties: Vec<String>,
+    pub(super) parties: Vec<String>,
     /// Allow this member, who is both a reviewer and a recipient, to see results before the other reviewers approve
     /// them; can be repeated
     #[arg(long = "first-reviewer", value_name = "MEMBER")]
-    first: Vec<String>,
+    pub(super) first: Vec<String>,
     #[command(flatten)]
     pub(super) proposing: ProposeOptions,
 }
