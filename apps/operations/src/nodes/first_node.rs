@@ -174,8 +174,9 @@ fn running_process(directory: &Path) -> Option<Pid> {
     let arguments: Vec<&str> = command.split_terminator('\0').skip(1).collect();
     let file = *arguments.last()?;
     let is_node = arguments == node_arguments(file);
-    // Earlier versions passed a relative path.
-    let is_here = process.join("cwd").join(file).parent()?.canonicalize().ok()? == directory.canonicalize().ok()?;
+    // The working directory also identifies a node of an earlier version, or one whose directory has been moved.
+    let home = fs::read_link(process.join("cwd")).ok();
+    let is_here = home.as_deref().or(Path::new(file).parent())? == directory.canonicalize().ok()?;
     Pid::from_raw(id.max(0)).filter(|_| is_node && is_here)
 }
 
