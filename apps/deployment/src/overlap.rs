@@ -2,12 +2,13 @@
 
 use std::fmt;
 
-use attestation::EvidenceKind;
+use attestation::{EvidenceKind, policy::with_defaults};
 use client::{Action, PolicyStatus, Service};
 use protocol::consent::PolicyEdit;
 use serde_json::{Map, Value};
 
-use crate::plan::MAX_PROPOSALS;
+/// Maximum number of open proposals to combine.
+pub(crate) const MAX_PROPOSALS: usize = 16;
 
 /// A reason not to sign a policy change while others are pending.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -58,11 +59,11 @@ impl PendingChanges {
             in_force: status.present.claims.clone(),
             ..Self::default()
         };
-        // An addition to an empty policy is read as a whole policy, so it depends on nothing that could be removed.
-        if pending.in_force.is_empty() && status.next.is_none() {
+        let ids = &status.present.proposal_ids;
+        // The vote on a contract's first policy needs no further round trip.
+        if pending.in_force.is_empty() && status.next.is_none() && ids.len() <= 1 {
             return Ok(pending);
         }
-        let ids = &status.present.proposal_ids;
         pending.has_unread = ids.len() > MAX_PROPOSALS;
         for id in ids.iter().take(MAX_PROPOSALS) {
             let actions = service.proposal_actions(id).await?;
@@ -100,7 +101,7 @@ impl PendingChanges {
         // Several removals can delete a claim that no two of them would.
         let mut combined = self.in_force.clone();
         for (id, other) in others.clone().chain(&self.scheduled) {
-            if other.only_removes() {
+            if other.only_removes() && !own.fails_on(&other.apply(&combined)) {
                 combined = other.apply(&combined);
             }
             if self.overtakes(other, own) || loses_requirement(own, &self.in_force, &combined) {
@@ -121,7 +122,7 @@ impl PendingChanges {
 
 fn loses_requirement(edit: &PolicyEdit, read: &Map<String, Value>, actual: &Map<String, Value>) -> bool {
     let kind_of = |claim: &str| EvidenceKind::of_claim(claim).map(|kind| kind.name);
-    !edit.fails_on(actual) && !edit.keeps_requirements(read, actual, kind_of)
+    !edit.fails_on(actual) && !edit.keeps_requirements(read, actual, kind_of, with_defaults)
 }
 
 #[cfg(test)]
@@ -176,6 +177,15 @@ mod tests {
         let pending = beside(&image("remove", "x"));
         assert!(pending.overlap_with(&image("remove", "y")).is_some());
         assert_eq!(pending.overlap_with(&image("add", "z")), None);
+    }
+
+    #[test]
+    fn endorser_does_not_count_as_stricter_than_the_default_endorser() {
+        let claims = |claims: Value| claims.as_object().unwrap().clone();
+        let read = claims(json!({"x-ms-sevsnpvm-hostdata": ["a"], "x-ms-sevsnpvm-launchmeasurement": ["m"]}));
+        let actual = claims(json!({"x-ms-sevsnpvm-hostdata": ["b"]}));
+        let addition = change("add", "snp-caci", &json!({"uvm_endorsements-did": "other"}));
+        assert!(loses_requirement(&PolicyEdit::new("trial", &addition), &read, &actual));
     }
 
     #[test]

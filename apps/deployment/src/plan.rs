@@ -16,12 +16,11 @@ use crate::{
         check_with,
     },
     finding::Findings,
+    overlap::MAX_PROPOSALS,
     standalone::Images,
     template::ContainerGroup,
 };
 
-/// Maximum number of open proposals to combine.
-pub(crate) const MAX_PROPOSALS: usize = 16;
 const SET_TEMPLATE_ACTION: &str = "set_deployment_spec";
 const SET_POLICY_ACTION: &str = "set_clean_room_policy";
 

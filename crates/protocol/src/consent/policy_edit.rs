@@ -95,15 +95,22 @@ impl PolicyEdit {
     }
 
     /// Returns whether the edit, applied to `actual`, admits only what `actual` admitted before, and what a voter expects
-    /// who has read the edit against `read`. `kind_of` finds a claim's kind of evidence.
+    /// who has read the edit against `read`. `kind_of` finds a claim's kind of evidence, and `with_defaults` adds the
+    /// claims that a policy implies.
     #[must_use]
-    pub fn keeps_requirements<K: Ord>(&self, read: &Claims, actual: &Claims, kind_of: impl Fn(&str) -> K) -> bool {
+    pub fn keeps_requirements<K: Ord>(
+        &self,
+        read: &Claims,
+        actual: &Claims,
+        kind_of: impl Fn(&str) -> K,
+        with_defaults: fn(Claims) -> Claims,
+    ) -> bool {
         let policies = [&self.apply(read), actual, &self.apply(actual)];
         let changed = self.changes.iter().flat_map(|(_, claims)| claims.keys());
         let kinds: BTreeSet<K> = changed.map(|claim| kind_of(claim)).collect();
         kinds.iter().all(|kind| {
             let [expected, before, result] = policies.map(|policy| {
-                let mut part = policy.clone();
+                let mut part = with_defaults(policy.clone());
                 part.retain(|claim, _| kind_of(claim) == *kind);
                 part
             });
@@ -217,7 +224,7 @@ mod tests {
             ("remove a2=x", "replace a3=x", true),
         ] {
             let actual = edit(earlier).apply(&read);
-            let found = edit(later).keeps_requirements(&read, &actual, |claim| claim.chars().next());
+            let found = edit(later).keeps_requirements(&read, &actual, |claim| claim.chars().next(), |policy| policy);
             assert_eq!(found, expected, "{later} after {earlier}");
         }
     }

@@ -124,15 +124,13 @@ pub(crate) fn obstacle(tx: &mut Tx, release: TiedRelease<'_>) -> Result<Option<A
     let record = records::get(tx, TIES, &composite_key(holder, id))?.unwrap_or_default();
     let mut tie = Tie::deserialize(record).map_err(|why| records::invalid_record(TIES, why))?;
     let policy = release_policy::without_delegates(tx, contract, release.clock)?;
-    let (votes, has_overtaken) = votes_since(tx, release, tied)?;
+    let (votes, has_overtaken) = votes_since(tx, release, &tie, tied)?;
     let is_widened = tie.follow(owner_of(id), votes);
     let cause = if !tie.terms.contains(&policy.terms_digest()) {
         "the terms in force"
     } else if !tie.claims.contains(&claims_digest(&policy.claims)) {
         match has_overtaken {
-            true => {
-                "the clean room policy in force, whose changes overlapped (`cgs policy replace` approves a whole policy)"
-            }
+            true => "the clean room policy in force, which may lack an earlier requirement (see `cgs policy replace`)",
             false => "the clean room policy in force",
         }
     } else if is_widened {
@@ -161,23 +159,19 @@ fn approve(approved: &mut BTreeSet<String>, change: VotedChange) {
 
 /// Returns the votes after `since` under every contract from the secret's holder to the clean room's, oldest first.
 /// Omits the policy changes that were [`overtaken`], and also returns whether there were any.
-fn votes_since(tx: &mut Tx, release: TiedRelease<'_>, since: TxId) -> Result<(Vec<PolicyVote>, bool)> {
+fn votes_since(tx: &mut Tx, release: TiedRelease<'_>, tie: &Tie, since: TxId) -> Result<(Vec<PolicyVote>, bool)> {
     let lineage = terms::lineage(tx, release.contract)?;
     let mut votes = Vec::new();
-    let mut overtaken = Vec::new();
+    let mut has_overtaken = false;
     for contract in lineage.iter().rev().skip_while(|contract| *contract != release.holder) {
-        let own = policy_votes_since(tx, contract, since.seqno).map_err(ApiError::internal)?;
-        if own.iter().any(|recorded| !recorded.vote.claims.is_empty()) {
-            overtaken.extend(overtaken::find(tx, contract, since.seqno)?);
-        }
+        let mut own = policy_votes_since(tx, contract, since.seqno).map_err(ApiError::internal)?;
+        let checked = (contract == release.holder).then_some(&tie.claims);
+        has_overtaken |= overtaken::discard(tx, contract, &mut own, checked)?;
         votes.extend(own);
     }
     votes.sort_by_key(|recorded| recorded.seqno);
-    for recorded in votes.iter_mut().filter(|recorded| overtaken.contains(&recorded.seqno)) {
-        recorded.vote.claims.clear();
-    }
     let votes = votes.into_iter().map(|recorded| recorded.vote).collect();
-    Ok((votes, !overtaken.is_empty()))
+    Ok((votes, has_overtaken))
 }
 
 /// A delegation is in force only while its delegators meet the policy, so a later delegation comes from software that the

@@ -5,12 +5,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use attestation::EvidenceKind;
+use attestation::{EvidenceKind, policy::with_defaults};
 use handler::{ApiError, Result};
 use kv::Tx;
 use protocol::{
     actions_in,
-    consent::{PolicyEdit, VotedChange, claims_digest, policy_votes_since},
+    consent::{PolicyEdit, RecordedVote, VotedChange, claims_digest, policy_votes_since},
 };
 use serde_json::{Map, Value};
 
@@ -18,13 +18,22 @@ use crate::records::{self, PROPOSALS};
 
 type Claims = Map<String, Value>;
 
-/// Returns the sequence numbers after `since` of the changes to a contract's policy that their votes do not approve.
+/// Removes the policy changes that their voters did not approve from `votes`, which are a contract's votes since a deposit.
+/// `checked` are the digests of the policies that the depositor read. Returns whether a change was overtaken.
 ///
 /// # Errors
 /// 500 if a record is invalid.
-pub(super) fn find(tx: &mut Tx, contract: &str, since: u64) -> Result<Vec<u64>> {
+pub(super) fn discard(
+    tx: &mut Tx,
+    contract: &str,
+    votes: &mut [RecordedVote],
+    checked: Option<&BTreeSet<String>>,
+) -> Result<bool> {
+    if votes.iter().all(|recorded| recorded.vote.claims.is_empty()) {
+        return Ok(false);
+    }
     let mut history = PolicyHistory::default();
-    let mut overtaken = Vec::new();
+    let mut has_overtaken = false;
     // A proposal can have been overtaken before the deposit, so the earlier changes count too.
     for recorded in policy_votes_since(tx, contract, 0).map_err(ApiError::internal)? {
         let [change, scheduled @ ..] = recorded.vote.claims.as_slice() else {
@@ -35,12 +44,26 @@ pub(super) fn find(tx: &mut Tx, contract: &str, since: u64) -> Result<Vec<u64>> 
             .zip(tx.written(PROPOSALS, &recorded.proposal))
             .ok_or_else(|| ApiError::internal("the proposal of a policy change is missing"))?;
         let edit = PolicyEdit::new(contract, actions_in(&proposal));
+        let counted = votes.iter_mut().find(|vote| vote.seqno == recorded.seqno);
+        if history.current.is_none() {
+            // The policy starts empty, unless it is older than the records of votes.
+            let empty = change.from.is_none().then(|| claims_digest(&Claims::new()));
+            let initial = checked.filter(|_| counted.is_some()).into_iter().flatten().cloned();
+            history
+                .readable_until
+                .extend(initial.chain(empty).map(|digest| (digest, recorded.seqno)));
+        }
         history.advance(&edit, change, scheduled.first(), recorded.seqno);
-        if recorded.seqno > since && !history.is_as_voted(&edit, change, proposed.seqno) {
-            overtaken.push(recorded.seqno);
+        let Some(counted) = counted else { continue };
+        if !history.is_as_voted(&edit, change, proposed.seqno) {
+            has_overtaken = true;
+            counted.vote.claims.clear();
+        } else if !edit.is_scheduled() {
+            // The record also lists another proposal's scheduled policy, if that equals the added claims.
+            counted.vote.claims.truncate(1);
         }
     }
-    Ok(overtaken)
+    Ok(has_overtaken)
 }
 
 /// A contract's policies, each identified by its digest.
@@ -88,14 +111,14 @@ impl PolicyHistory {
         let Some(actual) = actual.filter(|actual| claims_digest(&edit.apply(actual)) == change.to) else {
             return readable.len() <= 1;
         };
-        let is_kept = |read: &Claims| edit.keeps_requirements(read, actual, kind_of);
+        let is_kept = |read: &Claims| edit.keeps_requirements(read, actual, kind_of, with_defaults);
         readable.iter().all(|read| read.is_some_and(is_kept))
-            && !self.readmits_with_fewer_claims(actual, &edit.apply(actual))
+            && !self.readmits_with_fewer_claims(actual, &edit.apply(actual), proposed)
     }
 
     /// Returns whether a kind of evidence returns without a claim that it last had. A proposer may not know that the kind
     /// has been retired, because the host can let that happen just before the proposal arrives.
-    fn readmits_with_fewer_claims(&self, before: &Claims, after: &Claims) -> bool {
+    fn readmits_with_fewer_claims(&self, before: &Claims, after: &Claims, proposed: u64) -> bool {
         let added = &kinds(after) - &kinds(before);
         added.into_iter().any(|kind| {
             let earlier = self
@@ -105,7 +128,8 @@ impl PolicyHistory {
             let last = earlier
                 .filter(|(_, claims)| kinds(claims).contains(&kind))
                 .max_by_key(|(until, _)| *until);
-            last.is_some_and(|(_, claims)| {
+            let retired = last.filter(|(until, _)| **until <= proposed);
+            retired.is_some_and(|(_, claims)| {
                 claims
                     .keys()
                     .any(|claim| kind_of(claim) == kind && !after.contains_key(claim))

@@ -92,6 +92,27 @@ fn d162_retired_kind_of_evidence_returns_only_with_all_its_claims() {
 }
 
 #[test]
+fn d162_policy_from_before_the_first_recorded_vote_counts_as_read() {
+    let mut world = tied_world();
+    let addition = open(&mut world, "add", &harmless());
+    agree(&mut world, "replace", &enclave());
+    pass_at(&mut world, &addition, NOW);
+    assert_eq!(release(&world, "c"), WITHHELD);
+}
+
+#[test]
+fn addition_does_not_approve_an_equal_policy_that_others_have_scheduled() {
+    let mut world = tied_to(&image("old"));
+    let args = change("schedule", &harmless());
+    let record = args.to_string();
+    decide(&mut world, FOUNDER, ("set_clean_room_policy", args), |tx| {
+        tx.put(NEXT_POLICIES, "c", record)
+    });
+    agree(&mut world, "add", &harmless());
+    assert_eq!(release_to(&world, &container(), "c", LATER), WITHHELD);
+}
+
+#[test]
 fn d162_two_removals_do_not_approve_deleting_a_claim() {
     let mut world = tied_to(&json!({ HOST_DATA: ["one", "two"], DEBUG: [false] }));
     let removal = open(&mut world, "remove", &json!({ HOST_DATA: "one" }));
