@@ -64,6 +64,8 @@ pub(crate) fn environment() -> Settings {
     }
     if incremental_marker().exists() {
         settings.push(("CARGO_PROFILE_TEST_INCREMENTAL", "true".into()));
+        // With many units, an edit recompiles only a small part of its crate.
+        settings.push(("CARGO_PROFILE_TEST_CODEGEN_UNITS", "256".into()));
     }
     settings
 }
