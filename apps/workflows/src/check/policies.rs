@@ -2,7 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use attestation::{EvidenceKind, policy::Kind};
+use attestation::{
+    EvidenceKind,
+    policy::{Kind, weakens},
+};
 use client::Action;
 use deployment::change_policy;
 use protocol::{JsonFields as _, consent::PolicyEdit};
@@ -67,7 +70,8 @@ pub(super) fn check(actions: &[Action], state: &ServiceState) -> Vec<ProposalFin
     for contract in contracts {
         let of_contract = changes.iter().filter(|change| change.contract == contract);
         let (scheduled, immediate): (Vec<_>, Vec<_>) = of_contract.partition(|change| change.is_scheduled);
-        if PolicyEdit::new(contract, actions).is_ambiguous() {
+        let edit = PolicyEdit::new(contract, actions);
+        if edit.is_ambiguous() {
             findings.push(ProposalFinding::warning(
                 "this schedules a replacement and also makes other changes to the policy, so its effect depends on the \
                  date of the last vote. Strict profiles' deposits would be withheld. Propose the changes separately",
@@ -86,6 +90,12 @@ pub(super) fn check(actions: &[Action], state: &ServiceState) -> Vec<ProposalFin
         }
         if !immediate.is_empty() {
             let current = state.policies.get(contract).cloned().unwrap_or_default();
+            if !edit.replaces() && weakens(&current, &edit.apply(&current)) {
+                findings.push(ProposalFinding::warning(
+                    "this drops or changes a requirement, which can withhold strict profiles' deposits even if their \
+                     owners vote for it. State the whole policy with `cgs policy replace` instead",
+                ));
+            }
             findings.extend(check_result(current, &immediate, state.is_strict));
         }
     }

@@ -54,7 +54,8 @@ fn permissive_malformed_and_misspelt_policies_get_warnings() {
 fn resulting_policy_is_checked() {
     let digest = json!({HOST_DATA: ["ab".repeat(32)]});
     let state = with_policy(json!({HOST_DATA: ["ab".repeat(32)], "x-ms-sevsnpvm-is-debuggable": [false]}));
-    assert!(warnings(&state, &[policy("remove", "snp-caci", digest.clone())]).contains("any program"));
+    let removed = warnings(&state, &[policy("remove", "snp-caci", digest.clone())]);
+    assert!(removed.contains("any program") && removed.contains("can withhold"));
     let open = with_policy(json!({HOST_DATA: [ALLOW_ALL]}));
     assert!(warnings(&open, &[policy("add", "snp-caci", digest.clone())]).contains("any program"));
     assert_eq!(warnings(&open, &[policy("replace", "snp-caci", digest.clone())]), "");

@@ -26,8 +26,9 @@ const CONFIRM_RECOVERY_KEY: &str = "Until you confirm it, the other members must
 const RAISE_QUORUM_FIRST: &str = "One other member can still decrypt new deposits, so first agree on a recovery \
      threshold that needs at least two members.";
 
-const REPEAT_DEPOSIT: &str = "The service releases it only under a policy that you approved. Review the contract's \
-     policy, and store the secret or grant the data again if you accept that policy.";
+const REPEAT_DEPOSIT: &str = "The service releases it only under a policy that you approved. Even changes that you \
+     voted for can together drop a requirement, so review the whole policy. If you accept it, store the secret or grant \
+     the data again.";
 
 const UPDATE_TOKEN_KEYS: &str = "The service has rotated its token keys. Until you update your services, they can \
      reject clean rooms and still trust a retired key. Repeat `cgs data setup` with the same options, run its script, and \

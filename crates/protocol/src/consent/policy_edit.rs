@@ -63,6 +63,11 @@ impl PolicyEdit {
     }
 
     #[must_use]
+    pub fn removes(&self) -> bool {
+        self.changes.iter().any(|(change, _)| change == "remove")
+    }
+
+    #[must_use]
     pub fn only_removes(&self) -> bool {
         self.changes.iter().all(|(change, _)| change == "remove")
     }

@@ -2,17 +2,21 @@
 //!
 //! The last voter chooses when a proposal passes, and the host's clock decides whether a scheduled policy appears to be in
 //! force. A voter may therefore have read any policy that was current or scheduled while the proposal was open (D162).
+//! A proposer who votes at once may have read an even older one, which matters if its change weakens the policy.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use attestation::{EvidenceKind, policy::with_defaults};
+use attestation::{
+    EvidenceKind,
+    policy::{weakens, with_defaults},
+};
 use handler::{ApiError, Result};
 use kv::Tx;
 use protocol::{
     actions_in,
     consent::{PolicyEdit, RecordedVote, VotedChange, claims_digest, policy_votes_since},
 };
-use serde_json::{Map, Value};
+use serde_json::{Map, Value, json};
 
 use crate::records::{self, PROPOSALS};
 
@@ -100,8 +104,12 @@ impl PolicyHistory {
         if edit.replaces() {
             return !edit.is_ambiguous();
         }
-        let readable = self.readable_until.iter().filter(|(_, until)| **until > proposed);
-        let readable: Vec<Option<&Claims>> = readable.map(|(digest, _)| self.claims.get(digest)).collect();
+        let mut readable = self.readable_after(proposed);
+        if readable.iter().any(|policy| may_weaken(edit, *policy)) {
+            readable = self.readable_after(0);
+            // Every policy starts empty, and nobody would have meant to weaken that one.
+            readable.retain(|policy| policy.is_none_or(|claims| !claims.is_empty()));
+        }
         // A tie follows a change without `from` whatever preceded it, so that policy can justify nothing.
         let nothing = Claims::new();
         let actual = change
@@ -114,6 +122,12 @@ impl PolicyHistory {
         let is_kept = |read: &Claims| edit.keeps_requirements(read, actual, kind_of, with_defaults);
         readable.iter().all(|read| read.is_some_and(is_kept))
             && !self.readmits_with_fewer_claims(actual, &edit.apply(actual), proposed)
+    }
+
+    /// Returns the policies that could be read after `seqno`, with `None` for each unknown one.
+    fn readable_after(&self, seqno: u64) -> Vec<Option<&Claims>> {
+        let readable = self.readable_until.iter().filter(|(_, until)| **until > seqno);
+        readable.map(|(digest, _)| self.claims.get(digest)).collect()
     }
 
     /// Returns whether a kind of evidence returns without a claim that it last had. A proposer may not know that the kind
@@ -135,6 +149,15 @@ impl PolicyHistory {
                     .any(|claim| kind_of(claim) == kind && !after.contains_key(claim))
             })
         })
+    }
+}
+
+fn may_weaken(edit: &PolicyEdit, policy: Option<&Claims>) -> bool {
+    let is_weakened = |policy: &Claims| weakens(policy, &edit.apply(policy));
+    match policy {
+        Some(policy) => is_weakened(policy),
+        // An unknown policy may admit containers, and so imply an endorser that an addition would replace.
+        None => edit.removes() || is_weakened(&Claims::from_iter([("x-ms-sevsnpvm-hostdata".to_owned(), json!([""]))])),
     }
 }
 

@@ -122,6 +122,52 @@ fn d162_two_removals_do_not_approve_deleting_a_claim() {
 }
 
 #[test]
+fn d162_removal_that_was_meant_for_an_earlier_policy_approves_no_weaker_one() {
+    let images = json!({ HOST_DATA: ["one", "two"], DEBUG: [false] });
+    let [one, two] = ["one", "two"].map(|image| json!({ HOST_DATA: [image] }));
+    let publisher = json!({ "container-software-issuer": ["did:x"] });
+    let signed = json!({ HOST_DATA: ["one"], "container-software-issuer": ["did:x"], DEBUG: [false] });
+    for (read, verb, unseen, expected) in [
+        (&images, "remove", &two, WITHHELD),
+        (&images, "replace", &image("one"), WITHHELD),
+        (&signed, "remove", &publisher, WITHHELD),
+        (&one, "add", &harmless(), WITHHELD),
+        (&images, "add", &json!({ HOST_DATA: GOOD }), Ok(())),
+        (&image("one"), "add", &enclave(), Ok(())),
+    ] {
+        let mut world = tied_to(read);
+        agree(&mut world, verb, unseen);
+        // The host can hold the signed removal back until after a deposit.
+        world.put_tied("c");
+        agree(&mut world, "remove", &one);
+        assert_eq!(release(&world, "c"), expected, "after {verb} {unseen}");
+    }
+}
+
+#[test]
+fn d162_removal_cannot_hide_behind_an_addition() {
+    let mut world = tied_to(&json!({ HOST_DATA: ["one", "two"], DEBUG: [false] }));
+    agree(&mut world, "remove", &json!({ HOST_DATA: "two" }));
+    let changes = [
+        change("add", &harmless()),
+        change("remove", &json!({ HOST_DATA: "one" })),
+    ];
+    let proposal = propose(&mut world, "set_clean_room_policy", &changes);
+    pass_at(&mut world, &proposal, NOW);
+    assert_eq!(release(&world, "c"), WITHHELD);
+}
+
+#[test]
+fn d162_any_removal_may_weaken_a_policy_from_before_the_first_recorded_vote() {
+    let mut world = tied_world();
+    agree(&mut world, "add", &json!({ HOST_DATA: [GOOD, "one"] }));
+    agree(&mut world, "add", &json!({ HOST_DATA: "two" }));
+    assert_eq!(release(&world, "c"), Ok(()));
+    agree(&mut world, "remove", &json!({ HOST_DATA: "one" }));
+    assert_eq!(release(&world, "c"), WITHHELD);
+}
+
+#[test]
 fn d162_addition_must_suit_both_the_current_and_the_scheduled_policy() {
     for (current, scheduled, now) in [(image("old"), enclave(), LATER), (enclave(), image("next"), NOW)] {
         for (addition, expected) in [(harmless(), WITHHELD), (image(GOOD), Ok(()))] {
@@ -153,7 +199,6 @@ fn overlapping_changes_that_lose_nothing_stay_approved() {
     agree(&mut world, "schedule", &image("fourth"));
     pass_at(&mut world, &addition, LATER);
     assert_eq!(release(&world, "c"), Ok(()));
-    agree(&mut world, "remove", &harmless());
     agree(&mut world, "add", &json!({ HOST_DATA: "fifth" }));
     assert_eq!(release(&world, "c"), Ok(()));
 }
