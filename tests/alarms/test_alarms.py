@@ -248,7 +248,9 @@ def cases() -> Iterator[tuple[str, dict[str, str], set[str]]]:
 
 def promtool(*words: str | Path) -> None:
     """Runs promtool, which has to succeed."""
-    done = subprocess.run([PROMTOOL, *words], capture_output=True, text=True, timeout=120, check=False)
+    # With Go's default, garbage collection takes a quarter of the time.
+    settings = os.environ | {"GOGC": "800"}
+    done = subprocess.run([PROMTOOL, *words], env=settings, capture_output=True, text=True, timeout=600, check=False)
     assert done.returncode == 0, done.stdout + done.stderr
 
 
