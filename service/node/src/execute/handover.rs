@@ -143,7 +143,14 @@ impl NodeService {
     }
 
     /// Lists the waiting successors.
+    ///
+    /// # Errors
+    /// 410 `ServiceHandedOver` if the final transaction has overtaken the request. It ends every approval, which would
+    /// otherwise appear to have lapsed.
     pub(crate) fn successors(&self, tx: &mut Tx) -> Result<Successors> {
+        if has_handed_over(tx.base()) {
+            return Err(handed_over(tx.base()));
+        }
         let describe = |Listing { offer, is_admitted, .. }| {
             let upgrade = handover::upgrade_status(tx, &offer.key.origin, is_admitted)?;
             let waiting = WaitingSuccessor {

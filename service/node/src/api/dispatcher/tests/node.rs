@@ -180,3 +180,18 @@ async fn d51_member_names_and_recovery_drills_are_hidden_from_outsiders() {
     );
     assert_eq!(world.request("GET", path).await.body, json!({ "recoveries": [] }));
 }
+
+#[tokio::test]
+async fn list_of_successors_that_races_the_final_transaction_reports_the_handover() {
+    let world = world().await;
+    let service = world.dispatcher.service();
+    let conclude = |tx: &mut Tx| {
+        let origin = json!({ "serviceKey": "new", "node": "successor" });
+        let offer = json!({ "key": { "origin": origin }, "url": "https://successor.example" });
+        tx.put(protocol::tables::HANDOVER, kv::UNIT_KEY.to_vec(), offer.to_string());
+        Ok(Output::empty())
+    };
+    service.write(conclude).await.unwrap();
+    let refusal = service.successors(&mut Tx::new(service.state())).unwrap_err();
+    assert_eq!(refusal.code, protocol::codes::SERVICE_HANDED_OVER);
+}
