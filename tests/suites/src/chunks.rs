@@ -76,6 +76,18 @@ impl Entry {
 /// # Errors
 /// Fails if a file does not follow the documented format, or if sequence numbers are missing.
 pub fn read(ledger: &Path) -> Result<Vec<Entry>> {
+    read_directory(ledger, false)
+}
+
+/// Like [`read`], but ignores an incomplete entry at the end of the open chunk, because SIGKILL can interrupt a write.
+///
+/// # Errors
+/// See [`read`].
+pub fn read_after_kill(ledger: &Path) -> Result<Vec<Entry>> {
+    read_directory(ledger, true)
+}
+
+fn read_directory(ledger: &Path, may_be_torn: bool) -> Result<Vec<Entry>> {
     let mut files: Vec<(u64, PathBuf)> = Vec::new();
     for file in std::fs::read_dir(ledger)? {
         let path = file?.path();
@@ -91,7 +103,8 @@ pub fn read(ledger: &Path) -> Result<Vec<Entry>> {
     files.sort();
     let mut entries = Vec::new();
     for (_, path) in files {
-        read_chunk(&std::fs::read(&path)?, &mut entries).map_err(|why| format!("{}: {why}", path.display()))?;
+        read_chunk(&std::fs::read(&path)?, may_be_torn, &mut entries)
+            .map_err(|why| format!("{}: {why}", path.display()))?;
     }
     for (index, entry) in entries.iter().enumerate() {
         if entry.seqno != index as u64 + 1 {
@@ -117,25 +130,28 @@ pub fn read_raft_log(log: &Path, committed: &Entry) -> Result<Vec<Entry>> {
         let Some(start) = found.and_then(|at| at.checked_sub(HEADER + TAG)) else {
             break;
         };
-        entries.push(Cursor { rest: &bytes[start..] }.entry()?);
+        entries.push(read_entry(Cursor { rest: &bytes[start..] }.entry_bytes()?)?);
     }
     Ok(entries)
 }
 
-fn read_chunk(bytes: &[u8], entries: &mut Vec<Entry>) -> Result<()> {
+fn read_chunk(bytes: &[u8], may_be_torn: bool, entries: &mut Vec<Entry>) -> Result<()> {
     let mut cursor = Cursor { rest: bytes };
     let table = usize::try_from(cursor.u64()?)?;
     if table != 0 {
         cursor.rest = bytes.get(HEADER..table).ok_or("the position table lies outside")?;
     }
     while !cursor.rest.is_empty() {
-        entries.push(cursor.entry()?);
+        match cursor.entry_bytes() {
+            Err(_) if may_be_torn && table == 0 => break,
+            bytes => entries.push(read_entry(bytes?)?),
+        }
     }
     Ok(())
 }
 
-fn read_entry(bytes: &[u8], body: &[u8]) -> Result<Entry> {
-    let mut cursor = Cursor { rest: body };
+fn read_entry(bytes: &[u8]) -> Result<Entry> {
+    let mut cursor = Cursor { rest: &bytes[HEADER..] };
     let tag = cursor.bytes(TAG)?.try_into()?;
     let iv: [u8; IV] = cursor.bytes(IV)?.try_into()?;
     let public = cursor.sized()?.to_vec();
@@ -175,14 +191,14 @@ impl<'a> Cursor<'a> {
         self.bytes(size)
     }
 
-    fn entry(&mut self) -> Result<Entry> {
+    fn entry_bytes(&mut self) -> Result<&'a [u8]> {
         let whole = self.rest;
         let header = self.bytes(HEADER)?;
         let mut size = [0; 8];
         size[..6].copy_from_slice(&header[2..]);
         let size = usize::try_from(u64::from_le_bytes(size))?;
-        let body = self.bytes(size)?;
-        read_entry(&whole[..HEADER + size], body)
+        self.bytes(size)?;
+        Ok(&whole[..HEADER + size])
     }
 
     fn table(&mut self) -> Result<Table> {
@@ -219,13 +235,16 @@ mod tests {
     }
 
     #[test]
-    fn rejects_chunk_truncated_mid_entry() {
+    fn rejects_chunk_truncated_mid_entry_unless_its_node_was_killed() {
         // An open chunk with one entry, whose body has a tag, an IV, an empty public domain and four private bytes.
         let mut chunk = vec![0; 8];
         chunk.extend([1, 0, 40, 0, 0, 0, 0, 0]);
         chunk.extend([0; 40]);
-        read_chunk(&chunk, &mut Vec::new()).unwrap();
-        chunk.pop();
-        assert!(read_chunk(&chunk, &mut Vec::new()).is_err());
+        read_chunk(&chunk, false, &mut Vec::new()).unwrap();
+        chunk.extend_from_within(8..chunk.len() - 1);
+        assert!(read_chunk(&chunk, false, &mut Vec::new()).is_err());
+        let mut entries = Vec::new();
+        read_chunk(&chunk, true, &mut entries).unwrap();
+        assert_eq!(entries.len(), 1);
     }
 }

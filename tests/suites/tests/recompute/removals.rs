@@ -38,7 +38,7 @@ async fn audit_detects_removal_by_wrong_member() -> Result<()> {
     node.kill()?;
     recompute(&node.ledger(), &["--ids"])?.expect_success("recompute.mjs")?;
 
-    let entries = chunks::read(&node.ledger())?;
+    let entries = chunks::read_after_kill(&node.ledger())?;
     let forgeries = [
         ("draft", forge_draft_author as fn(&mut Tables) -> Option<String>),
         ("secret", forge_secret_deleter),

@@ -106,7 +106,7 @@ async fn both_audits_guard_every_governed_table() -> Result<()> {
     node.kill()?;
     let tables: Vec<String> = table_names_in_sources()?.into_iter().collect();
     let copy = directory.join("forged");
-    let first = forge(&chunks::read(&node.ledger())?, &tables, &copy)?;
+    let first = forge(&chunks::read_after_kill(&node.ledger())?, &tables, &copy)?;
 
     let told = recompute(&copy, &["--json"])?;
     let second: Value = serde_json::from_str(&told.stdout).map_err(|why| format!("{why}: {told:?}"))?;

@@ -297,7 +297,7 @@ impl<'a> History<'a> {
         let published = self.service.get("/app/oidc/keys").await?;
         let mut entries: Vec<Entry> = self.service.node.read_ledger()?;
         for node in &self.stopped {
-            entries.extend(chunks::read(&node.ledger())?);
+            entries.extend(chunks::read_after_kill(&node.ledger())?);
         }
         entries.extend(self.uncommitted.iter().cloned());
         let mut seen = BTreeSet::new();
