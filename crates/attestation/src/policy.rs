@@ -150,6 +150,7 @@ pub fn delegated(voted: &Map<String, Value>, delegate: &Map<String, Value>) -> M
 /// evidence kind that both policies admit. Further alternatives for a listed claim do not count.
 #[must_use]
 pub fn weakens(before: &Map<String, Value>, after: &Map<String, Value>) -> bool {
+    let is_listed = |claim: &str| before.contains_key(claim) && after.contains_key(claim);
     let after = with_defaults(after.clone());
     with_defaults(before.clone()).iter().any(|(claim, required)| {
         let (Value::Array(required), Some(Value::Array(accepted))) = (required, after.get(claim)) else {
@@ -158,7 +159,7 @@ pub fn weakens(before: &Map<String, Value>, after: &Map<String, Value>) -> bool 
         let meets_requirement = |value| is_accepted(claim, required, Some(value));
         match ClaimForm::of(claim) {
             Some(ClaimForm::Version | ClaimForm::Age(_)) => !accepted.iter().any(meets_requirement),
-            _ if before.contains_key(claim) && !required.iter().any(Value::is_boolean) => false,
+            _ if is_listed(claim) && !required.iter().any(Value::is_boolean) => false,
             _ => !accepted.iter().all(|value| required.contains(value)),
         }
     })
@@ -328,6 +329,9 @@ mod tests {
             after.retain(|_, values| !values.is_null());
             assert_eq!(weakens(before, &after), expected, "{after:?}");
         }
+        let mut endorsed = before.clone();
+        endorsed.insert("uvm_endorsements-did".to_owned(), json!(["other"]));
+        assert!(weakens(&endorsed, before), "the default endorser takes over");
     }
 
     #[test]

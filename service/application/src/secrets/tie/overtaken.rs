@@ -104,11 +104,11 @@ impl PolicyHistory {
         if edit.replaces() {
             return !edit.is_ambiguous();
         }
-        let mut readable = self.readable_after(proposed);
+        let mut readable: Vec<_> = self.last_readable(|until| until > proposed).collect();
         if readable.iter().any(|policy| may_weaken(edit, *policy)) {
-            readable = self.readable_after(0);
+            let earlier = self.last_readable(|until| until <= proposed);
             // Every policy starts empty, and nobody would have meant to weaken that one.
-            readable.retain(|policy| policy.is_none_or(|claims| !claims.is_empty()));
+            readable.extend(earlier.filter(|policy| policy.is_none_or(|claims| !claims.is_empty())));
         }
         // A tie follows a change without `from` whatever preceded it, so that policy can justify nothing.
         let nothing = Claims::new();
@@ -124,10 +124,10 @@ impl PolicyHistory {
             && !self.readmits_with_fewer_claims(actual, &edit.apply(actual), proposed)
     }
 
-    /// Returns the policies that could be read after `seqno`, with `None` for each unknown one.
-    fn readable_after(&self, seqno: u64) -> Vec<Option<&Claims>> {
-        let readable = self.readable_until.iter().filter(|(_, until)| **until > seqno);
-        readable.map(|(digest, _)| self.claims.get(digest)).collect()
+    /// Selects policies by the sequence number until which they could be read. Returns `None` for each unknown one.
+    fn last_readable(&self, is_wanted: impl Fn(u64) -> bool) -> impl Iterator<Item = Option<&Claims>> {
+        let readable = self.readable_until.iter().filter(move |(_, until)| is_wanted(**until));
+        readable.map(|(digest, _)| self.claims.get(digest))
     }
 
     /// Returns whether a kind of evidence returns without a claim that it last had. A proposer may not know that the kind

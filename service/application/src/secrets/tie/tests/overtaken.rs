@@ -145,6 +145,17 @@ fn d162_removal_that_was_meant_for_an_earlier_policy_approves_no_weaker_one() {
 }
 
 #[test]
+fn d162_empty_policy_counts_if_it_could_be_read_while_the_proposal_was_open() {
+    let other = json!({ HOST_DATA: ["other"], DEBUG: [true] });
+    let mut world = tied_to(&other);
+    agree(&mut world, "remove", &other);
+    let addition = open(&mut world, "add", &image(GOOD));
+    agree(&mut world, "replace", &other);
+    pass_at(&mut world, &addition, NOW);
+    assert_eq!(release(&world, "c"), WITHHELD);
+}
+
+#[test]
 fn d162_removal_cannot_hide_behind_an_addition() {
     let mut world = tied_to(&json!({ HOST_DATA: ["one", "two"], DEBUG: [false] }));
     agree(&mut world, "remove", &json!({ HOST_DATA: "two" }));
