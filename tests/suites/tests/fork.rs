@@ -40,7 +40,7 @@ async fn forked_copies_never_reuse_key_and_iv() -> Result<()> {
         copy.start().await?;
         write(&copy, &consortium, &format!("{name}-again")).await?;
         copy.stop().await?;
-        copies.push(chunks::read_after_kill(&copy.ledger())?);
+        copies.push(chunks::read(&copy.ledger())?);
     }
     let common = copies[0]
         .iter()
@@ -213,7 +213,7 @@ async fn ledger_secrets_are_never_stored_in_plaintext() -> Result<()> {
     node.start().await?;
     write(&node, &consortium, "a").await?;
     node.stop().await?;
-    let secrets = LedgerSecrets::recover(&chunks::read_after_kill(&node.ledger())?, &keys.share_key()?)?;
+    let secrets = LedgerSecrets::recover(&chunks::read(&node.ledger())?, &keys.share_key()?)?;
     assert!(secrets.count() >= 2);
     let files = files_below(node.directory())?;
     assert!(files.len() > 5, "a node leaves more than {} files", files.len());

@@ -150,7 +150,7 @@ async fn audit_reports_contract_and_locates_forgeries() -> Result<()> {
 
 /// Returns the initial constitution of the service.
 fn constitution(node: &Node) -> Result<String> {
-    let founding = chunks::read_after_kill(&node.ledger())?
+    let founding = chunks::read(&node.ledger())?
         .first()
         .ok_or("an empty ledger")?
         .public_tables()?;
