@@ -174,7 +174,7 @@ fn running_process(directory: &Path) -> Option<Pid> {
     let arguments: Vec<&str> = command.split_terminator('\0').skip(1).collect();
     let file = *arguments.last()?;
     let is_node = arguments == node_arguments(file);
-    // The working directory also identifies a node of an earlier version, or one whose directory has been moved.
+    // The working directory still identifies a node after a move, but only root can read it.
     let home = fs::read_link(process.join("cwd")).ok();
     let is_here = home.as_deref().or(Path::new(file).parent())? == directory.canonicalize().ok()?;
     Pid::from_raw(id.max(0)).filter(|_| is_node && is_here)
