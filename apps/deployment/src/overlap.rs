@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use attestation::{EvidenceKind, policy::with_defaults};
+use attestation::policy::keeps_requirements;
 use client::{Action, PolicyStatus, Service};
 use protocol::consent::PolicyEdit;
 use serde_json::{Map, Value};
@@ -121,8 +121,7 @@ impl PendingChanges {
 }
 
 fn loses_requirement(edit: &PolicyEdit, read: &Map<String, Value>, actual: &Map<String, Value>) -> bool {
-    let kind_of = |claim: &str| EvidenceKind::of_claim(claim).map(|kind| kind.name);
-    !edit.fails_on(actual) && !edit.keeps_requirements(read, actual, kind_of, with_defaults)
+    !edit.fails_on(actual) && !keeps_requirements(&edit.apply(read), actual, &edit.apply(actual))
 }
 
 #[cfg(test)]
@@ -196,5 +195,49 @@ mod tests {
         };
         assert!(pending.any_overlap().is_some());
         assert_eq!(pending.overlap_with(&[]), None);
+    }
+
+    /// Parses a change such as `add a1=x a2=y`. A claim's letter is its kind of evidence, and `c1` is a minimum version.
+    fn edit(text: &str) -> PolicyEdit {
+        let name = |short: &str| match short {
+            "b1" => "tdx-mrtd".to_owned(),
+            "c1" => "container-software-svn".to_owned(),
+            _ => short.replace('a', "nitro-pcr"),
+        };
+        let (verb, claims) = text.split_once(' ').unwrap();
+        let claims = claims.split(' ').map(|claim| claim.split_once('=').unwrap());
+        let claims = claims.map(|(short, values)| (name(short), values.split(',').collect::<Value>()));
+        PolicyEdit::new("trial", &change(verb, "nitro", &claims.collect()))
+    }
+
+    #[test]
+    fn d162_overtaken_edit_counts_only_if_no_requirement_is_lost() {
+        let read = edit("add a1=x,y a2=x c1=1,9,10").apply(&Map::new());
+        for (earlier, later, expected) in [
+            ("add a1=z", "add b1=x", true),
+            ("add a1=z", "remove a1=x", true),
+            ("remove a1=x", "add a1=z", true),
+            ("remove a1=x", "remove a1=y", false),
+            ("remove a2=x", "add a1=z", false),
+            ("remove a1=x,y a2=x", "add a3=x", false),
+            ("add a3=x", "remove a1=x,y a2=x", false),
+            ("replace b1=x", "add a3=x", false),
+            ("replace b1=x", "add a1=z", false),
+            ("replace b1=x", "add a1=z a2=x", true),
+            ("replace a3=x", "add a3=y", false),
+            ("replace a1=z a2=x a3=x", "add a1=w", true),
+            ("replace a1=z a2=x", "add a2=y", false),
+            ("add a1=z a2=z", "add a1=w a2=w", false),
+            ("add a1=z", "add a1=w", true),
+            ("replace a3=x", "add a4=x", true),
+            ("remove c1=9", "remove c1=10", false),
+            ("replace a1=x a2=x", "remove a1=x", false),
+            ("remove a2=x", "replace a3=x", true),
+        ] {
+            let actual = edit(earlier).apply(&read);
+            let [intended, result] = [&read, &actual].map(|policy| edit(later).apply(policy));
+            let found = keeps_requirements(&intended, &actual, &result);
+            assert_eq!(found, expected, "{later} after {earlier}");
+        }
     }
 }

@@ -6,6 +6,7 @@ pub mod container_policy;
 
 use std::sync::LazyLock;
 
+pub use attestation::claims::{HOST_DATA, NO_HOST_DATA};
 use attestation::{ClaimForm, EvidenceKind, TrustedOperator, policy::Kind};
 use base64::prelude::*;
 use client::{
@@ -17,12 +18,6 @@ use text_diff::one_line;
 
 use container_policy::{decode_base64_policy, restore_printed_policies};
 
-pub const HOST_DATA: &str = "x-ms-sevsnpvm-hostdata";
-/// A placeholder host data value that no machine reports.
-///
-/// It is added when values are removed, because a policy without host data would admit any container, and a concurrent
-/// proposal may remove the remaining values.
-pub const NO_HOST_DATA: &str = "none";
 /// Claims that identify the paravisor of a virtual machine.
 const PARAVISOR: [&str; 3] = [
     "paravisor-launchmeasurement",

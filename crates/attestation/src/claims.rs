@@ -6,8 +6,8 @@ use serde_json::Value;
 
 pub use crate::kinds::{
     container::{
-        CONTAINER_REPORT_KNOWN, LAUNCH_MEASUREMENT, UVM_FEED, UVM_ISSUER, add_endorsement_ledgers, endorsement_in,
-        of_snp,
+        CONTAINER_REPORT_KNOWN, HOST_DATA, LAUNCH_MEASUREMENT, NO_HOST_DATA, UVM_FEED, UVM_ISSUER,
+        add_endorsement_ledgers, endorsement_in, of_snp,
     },
     machine::{MACHINE_REPORT_KNOWN, PARAVISOR, PROCESSOR, of_cvm},
     process::of_virtual,

@@ -1,10 +1,13 @@
 //! Attestation policies for clean rooms: the claims that evidence must contain, and explanations of mismatches.
 
+mod comparison;
+
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
+pub use self::comparison::{keeps_requirements, weakens, widened_part};
 pub use crate::kinds::{delegation::DelegationError, with_defaults};
 use crate::{ClaimForm, Claims, EvidenceKind, Platform, TrustedOperator, kinds::software::is_admitted};
 
@@ -146,25 +149,6 @@ pub fn delegated(voted: &Map<String, Value>, delegate: &Map<String, Value>) -> M
     parts.flatten().collect()
 }
 
-/// Returns whether `after` drops a claim of `before`, relaxes a bound, or changes a boolean or an implied claim, for an
-/// evidence kind that both policies admit. Further alternatives for a listed claim do not count.
-#[must_use]
-pub fn weakens(before: &Map<String, Value>, after: &Map<String, Value>) -> bool {
-    let is_listed = |claim: &str| before.contains_key(claim) && after.contains_key(claim);
-    let after = with_defaults(after.clone());
-    with_defaults(before.clone()).iter().any(|(claim, required)| {
-        let (Value::Array(required), Some(Value::Array(accepted))) = (required, after.get(claim)) else {
-            return EvidenceKind::of_claim(claim).is_none_or(|kind| !kind.part(&after).is_empty());
-        };
-        let meets_requirement = |value| is_accepted(claim, required, Some(value));
-        match ClaimForm::of(claim) {
-            Some(ClaimForm::Version | ClaimForm::Age(_)) => !accepted.iter().any(meets_requirement),
-            _ if is_listed(claim) && !required.iter().any(Value::is_boolean) => false,
-            _ => !accepted.iter().all(|value| required.contains(value)),
-        }
-    })
-}
-
 /// Compares `claims` with each named policy and reports which claims match.
 #[must_use]
 pub fn explain(policies: &[(&str, &Policy)], claims: &Claims) -> Explanation {
@@ -303,35 +287,6 @@ mod tests {
 
     fn claims(json: Value) -> Claims {
         json.as_object().unwrap().clone().into_iter().collect()
-    }
-
-    #[test]
-    fn d162_policy_is_weakened_only_by_losing_a_requirement() {
-        let before = json!({
-            "x-ms-sevsnpvm-hostdata": ["a"], "x-ms-sevsnpvm-is-debuggable": [false], "container-software-svn": [1, 9],
-            "nitro-age": [5, 60],
-        });
-        let before = before.as_object().unwrap();
-        for (claim, values, expected) in [
-            ("x-ms-sevsnpvm-hostdata", json!(["b", "c"]), false),
-            ("x-ms-sevsnpvm-hostdata", Value::Null, true),
-            ("x-ms-sevsnpvm-is-debuggable", json!([true]), true),
-            ("uvm_endorsements-did", json!(["other"]), true),
-            ("container-software-svn", json!([1, "10"]), false),
-            ("container-software-svn", json!([1]), true),
-            ("nitro-age", json!([5]), false),
-            ("nitro-age", json!([60]), true),
-            ("nitro-age", Value::Null, false),
-            ("nitro-pcr0", json!(["a"]), false),
-        ] {
-            let mut after = before.clone();
-            after.insert(claim.to_owned(), values);
-            after.retain(|_, values| !values.is_null());
-            assert_eq!(weakens(before, &after), expected, "{after:?}");
-        }
-        let mut endorsed = before.clone();
-        endorsed.insert("uvm_endorsements-did".to_owned(), json!(["other"]));
-        assert!(weakens(&endorsed, before), "the default endorser takes over");
     }
 
     #[test]

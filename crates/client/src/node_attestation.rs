@@ -10,7 +10,7 @@ use std::{
 
 use attestation::{
     Caci, Document, Proven, Trail, Verifier,
-    claims::{LAUNCH_MEASUREMENT, UVM_FEED, UVM_ISSUER},
+    claims::{HOST_DATA, LAUNCH_MEASUREMENT, UVM_FEED, UVM_ISSUER},
     policy::{Explanation, Policy, explain},
     snp::Tcb,
     uvm,
@@ -22,8 +22,6 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use crate::{ClientError, Quote, Result};
-
-const HOST_DATA: &str = "x-ms-sevsnpvm-hostdata";
 
 /// IDs of the node keys that verified attestation evidence has bound.
 #[derive(Debug, Default)]

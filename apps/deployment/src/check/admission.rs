@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 pub(crate) use attestation::claims::LAUNCH_MEASUREMENT;
+pub(crate) use attestation::claims::{HOST_DATA, NO_HOST_DATA};
 use attestation::{
     EvidenceKind,
     claims::{UVM_FEED, UVM_ISSUER},
@@ -19,10 +20,7 @@ use crate::{
 };
 
 pub(crate) const PLACE: &str = "attestation policy";
-pub(crate) const HOST_DATA: &str = "x-ms-sevsnpvm-hostdata";
 pub(super) const IS_DEBUGGABLE: &str = "x-ms-sevsnpvm-is-debuggable";
-/// A placeholder that replaces removed host data values. No real machine reports it.
-pub(crate) const NO_HOST_DATA: &str = "none";
 
 /// Compares the host data of the template's container policies with the values that the attestation policy accepts.
 /// When checking a proposal, `before` is the attestation policy currently in force.

@@ -77,6 +77,10 @@ pub(super) fn check(actions: &[Action], state: &ServiceState) -> Vec<ProposalFin
                  date of the last vote. Strict profiles' deposits would be withheld. Propose the changes separately",
             ));
         }
+        let current = state.policies.get(contract).cloned().unwrap_or_default();
+        if weakens(&current, &edit.apply(&current)) {
+            findings.push(lost_requirement(&edit));
+        }
         for change in scheduled {
             findings.extend(check_result(Map::new(), &[change], state.is_strict));
         }
@@ -89,17 +93,25 @@ pub(super) fn check(actions: &[Action], state: &ServiceState) -> Vec<ProposalFin
             )));
         }
         if !immediate.is_empty() {
-            let current = state.policies.get(contract).cloned().unwrap_or_default();
-            if !edit.replaces() && weakens(&current, &edit.apply(&current)) {
-                findings.push(ProposalFinding::warning(
-                    "this drops or changes a requirement, which can withhold strict profiles' deposits even if their \
-                     owners vote for it. State the whole policy with `cgs policy replace` instead",
-                ));
-            }
             findings.extend(check_result(current, &immediate, state.is_strict));
         }
     }
     findings
+}
+
+fn lost_requirement(edit: &PolicyEdit) -> ProposalFinding {
+    if edit.replaces() {
+        ProposalFinding::new(
+            Severity::Note,
+            "this drops or changes a requirement. Make every later change with `cgs policy replace` too, because an \
+             addition without that requirement would withhold strict profiles' deposits",
+        )
+    } else {
+        ProposalFinding::warning(
+            "this drops or changes a requirement, which can withhold strict profiles' deposits even if their owners \
+             vote for it. State the whole policy with `cgs policy replace` instead",
+        )
+    }
 }
 
 /// Checks the policy that results from applying `changes` in order. A change can look harmless in isolation and still

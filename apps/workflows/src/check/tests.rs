@@ -56,6 +56,8 @@ fn resulting_policy_is_checked() {
     let state = with_policy(json!({HOST_DATA: ["ab".repeat(32)], "x-ms-sevsnpvm-is-debuggable": [false]}));
     let removed = warnings(&state, &[policy("remove", "snp-caci", digest.clone())]);
     assert!(removed.contains("any program") && removed.contains("can withhold"));
+    let replaced = messages(&state, &[policy("replace", "snp-caci", digest.clone())], Severity::Note);
+    assert!(replaced.contains("every later change"));
     let open = with_policy(json!({HOST_DATA: [ALLOW_ALL]}));
     assert!(warnings(&open, &[policy("add", "snp-caci", digest.clone())]).contains("any program"));
     assert_eq!(warnings(&open, &[policy("replace", "snp-caci", digest.clone())]), "");

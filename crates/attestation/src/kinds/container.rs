@@ -24,7 +24,7 @@ pub(super) static KIND: EvidenceKind = EvidenceKind {
     holders: "confidential containers",
     claims: &[
         (Hex(16), &["x-ms-sevsnpvm-familyId", "x-ms-sevsnpvm-imageId"]),
-        (Hex(32), &["x-ms-sevsnpvm-hostdata", "x-ms-sevsnpvm-reportid"]),
+        (Hex(32), &[HOST_DATA, "x-ms-sevsnpvm-reportid"]),
         (
             Hex(48),
             &[
@@ -72,15 +72,15 @@ pub(super) static KIND: EvidenceKind = EvidenceKind {
         prefix: "container-",
         claims: gpu_claims!("container"),
     }),
-    software: software!("container-", &["x-ms-sevsnpvm-hostdata"]),
+    software: software!("container-", &[HOST_DATA]),
     identifying: &[
-        "x-ms-sevsnpvm-hostdata",
+        HOST_DATA,
         "x-ms-sevsnpvm-is-debuggable",
         "uvm_endorsements-did",
         "uvm_endorsements-feed",
     ],
     workload: WorkloadClaims {
-        stages: &["x-ms-sevsnpvm-hostdata"],
+        stages: &[HOST_DATA],
         settings: &["x-ms-sevsnpvm-reportdata", "x-ms-sevsnpvm-reportid"],
         image: Some(LAUNCH_MEASUREMENT),
     },
@@ -94,6 +94,15 @@ pub(super) static KIND: EvidenceKind = EvidenceKind {
         raw: None,
     }),
 };
+
+/// The claim that holds the host data, which identifies a container policy or a guest's configuration.
+pub const HOST_DATA: &str = "x-ms-sevsnpvm-hostdata";
+
+/// A placeholder host data value that no machine reports.
+///
+/// It is added when values are removed, because a policy without host data would admit any container, and a concurrent
+/// proposal may remove the remaining values.
+pub const NO_HOST_DATA: &str = "none";
 
 /// The claim that holds the guest's launch measurement.
 pub const LAUNCH_MEASUREMENT: &str = "x-ms-sevsnpvm-launchmeasurement";

@@ -1,9 +1,4 @@
-//! What a proposal does to an attestation policy, and whether that depends on when the proposal passes (D162).
-//!
-//! A claim that a policy lacks matches any value. An addition that only tightens the policy that its voters read can
-//! therefore admit any workload once the other claims are gone, and two removals can together delete a claim.
-
-use std::collections::BTreeSet;
+//! What a proposal does to an attestation policy.
 
 use serde_json::{Map, Value};
 
@@ -98,56 +93,6 @@ impl PolicyEdit {
             fails
         })
     }
-
-    /// Returns whether the edit, applied to `actual`, admits only what `actual` admitted before, and what a voter expects
-    /// who has read the edit against `read`. `kind_of` finds a claim's kind of evidence, and `with_defaults` adds the
-    /// claims that a policy implies.
-    #[must_use]
-    pub fn keeps_requirements<K: Ord>(
-        &self,
-        read: &Claims,
-        actual: &Claims,
-        kind_of: impl Fn(&str) -> K,
-        with_defaults: fn(Claims) -> Claims,
-    ) -> bool {
-        let policies = [&self.apply(read), actual, &self.apply(actual)];
-        let changed = self.changes.iter().flat_map(|(_, claims)| claims.keys());
-        let kinds: BTreeSet<K> = changed.map(|claim| kind_of(claim)).collect();
-        kinds.iter().all(|kind| {
-            let [expected, before, result] = policies.map(|policy| {
-                let mut part = with_defaults(policy.clone());
-                part.retain(|claim, _| kind_of(claim) == *kind);
-                part
-            });
-            // A kind without any claims is not admitted at all.
-            result.is_empty()
-                || match [&expected, &before].map(|policy| looser_claims(&result, policy)) {
-                    [Some(looser), _] | [_, Some(looser)] if looser.is_empty() => true,
-                    // Each alternative of a single claim comes from one of the two. Two claims would form new pairs.
-                    [Some(one), Some(other)] => one.len() == 1 && one == other,
-                    _ => false,
-                }
-        })
-    }
-}
-
-/// Returns the claims for which `result` lists further alternatives, or `None` if it may be looser than `policy` in
-/// another way. Both are for one kind of evidence.
-fn looser_claims<'a>(result: &Claims, policy: &'a Claims) -> Option<Vec<&'a String>> {
-    let mut looser = Vec::new();
-    for (claim, required) in policy {
-        let required = list(required);
-        let found = list(result.get(claim)?);
-        let has_more = !found.iter().all(|value| contains(required, value));
-        // Numbers can be minimum versions, which must all be met.
-        let is_text = |value: &Value| value.as_str().is_some_and(|text| text.parse::<u64>().is_err());
-        if required.iter().chain(found).all(is_text) {
-            looser.extend(has_more.then_some(claim));
-        } else if has_more || !required.iter().all(|value| contains(found, value)) {
-            return None;
-        }
-    }
-    (!policy.is_empty()).then_some(looser)
 }
 
 fn list(value: &Value) -> &[Value] {
@@ -194,7 +139,7 @@ mod tests {
 
     use super::*;
 
-    /// Parses a change such as `add a1=x a2=y`. A claim's first letter is its kind of evidence.
+    /// Parses a change such as `add a1=x a2=y`.
     fn edit(change: &str) -> PolicyEdit {
         let (verb, claims) = change.split_once(' ').unwrap();
         let claims = claims.split(' ').map(|claim| claim.split_once('=').unwrap());
@@ -202,36 +147,6 @@ mod tests {
         let args = json!({"contractId": "study", "type": verb, "claims": claims.collect::<Claims>()});
         let action = json!({"name": SET_CLEAN_ROOM_POLICY, "args": args});
         PolicyEdit::new("study", [ActionView::of_json(&action)])
-    }
-
-    #[test]
-    fn d162_overtaken_edit_counts_only_if_no_requirement_is_lost() {
-        let read = edit("add a1=x,y a2=x c1=1,9,10").apply(&Claims::new());
-        for (earlier, later, expected) in [
-            ("add a1=z", "add b1=x", true),
-            ("add a1=z", "remove a1=x", true),
-            ("remove a1=x", "add a1=z", true),
-            ("remove a1=x", "remove a1=y", false),
-            ("remove a2=x", "add a1=z", false),
-            ("remove a1=x,y a2=x", "add a3=x", false),
-            ("add a3=x", "remove a1=x,y a2=x", false),
-            ("replace b1=x", "add a3=x", false),
-            ("replace b1=x", "add a1=z", false),
-            ("replace b1=x", "add a1=z a2=x", true),
-            ("replace a3=x", "add a3=y", false),
-            ("replace a1=z a2=x a3=x", "add a1=w", true),
-            ("replace a1=z a2=x", "add a2=y", false),
-            ("add a1=z a2=z", "add a1=w a2=w", false),
-            ("add a1=z", "add a1=w", true),
-            ("replace a3=x", "add a4=x", true),
-            ("remove c1=9", "remove c1=10", false),
-            ("replace a1=x a2=x", "remove a1=x", false),
-            ("remove a2=x", "replace a3=x", true),
-        ] {
-            let actual = edit(earlier).apply(&read);
-            let found = edit(later).keeps_requirements(&read, &actual, |claim| claim.chars().next(), |policy| policy);
-            assert_eq!(found, expected, "{later} after {earlier}");
-        }
     }
 
     #[test]

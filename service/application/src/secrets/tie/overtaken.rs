@@ -1,14 +1,19 @@
 //! Finds the policy changes that lost a requirement because they were applied to another policy than their voters read.
 //!
+//! A claim that a policy lacks matches any value. An addition that only tightens the policy that its voters read can
+//! therefore admit any workload once the other claims are gone, and two removals can together delete a claim.
+//!
 //! The last voter chooses when a proposal passes, and the host's clock decides whether a scheduled policy appears to be in
 //! force. A voter may therefore have read any policy that was current or scheduled while the proposal was open (D162).
-//! A proposer who votes at once may have read an even older one, which matters if its change weakens the policy.
+//! A proposer who votes at once may have read an even older one, which matters if its change weakens the policy, or if
+//! the policy has lost a requirement since.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use attestation::{
     EvidenceKind,
-    policy::{weakens, with_defaults},
+    claims::HOST_DATA,
+    policy::{keeps_requirements, weakens, widened_part},
 };
 use handler::{ApiError, Result};
 use kv::Tx;
@@ -81,17 +86,36 @@ struct PolicyHistory {
     scheduled: Option<String>,
     /// The sequence number of the latest change before which each policy could be read.
     readable_until: BTreeMap<String, u64>,
+    /// The policies whose successor lacked one of their requirements or kinds of evidence. Every other policy's
+    /// claims and bounds live on in one of these, or in the current one.
+    stricter: BTreeSet<String>,
+    /// Whether the latest change may have weakened an unknown policy.
+    is_unknown_loss: bool,
+    /// Whether that is true of any change before it.
+    follows_unknown_loss: bool,
 }
 
 impl PolicyHistory {
     fn advance(&mut self, edit: &PolicyEdit, change: &VotedChange, scheduled: Option<&VotedChange>, seqno: u64) {
         let mut results = vec![Map::new(), edit.apply(&Map::new())];
-        for base in [&self.current, &self.scheduled, &change.from].into_iter().flatten() {
+        let bases: BTreeSet<_> = [&self.current, &self.scheduled, &change.from]
+            .into_iter()
+            .flatten()
+            .cloned()
+            .collect();
+        for base in &bases {
             self.readable_until.insert(base.clone(), seqno);
             results.extend(self.claims.get(base).map(|claims| edit.apply(claims)));
         }
         self.claims
             .extend(results.into_iter().map(|claims| (claims_digest(&claims), claims)));
+        let has_unknown_base = bases.iter().any(|base| !self.claims.contains_key(base));
+        self.follows_unknown_loss |= self.is_unknown_loss;
+        self.is_unknown_loss = has_unknown_base && may_weaken(edit, None);
+        self.stricter.extend(bases.into_iter().filter(|base| {
+            let policies = self.claims.get(base).zip(self.claims.get(&change.to));
+            policies.is_none_or(|(before, after)| weakens(before, after) || !kinds(before).is_subset(&kinds(after)))
+        }));
         let is_taken_over = change.from == self.scheduled && change.from != self.current;
         if is_taken_over || edit.replaces() {
             self.scheduled = scheduled.map(|next| next.to.clone());
@@ -117,11 +141,13 @@ impl PolicyHistory {
             .as_ref()
             .map_or(Some(&nothing), |from| self.claims.get(from));
         let Some(actual) = actual.filter(|actual| claims_digest(&edit.apply(actual)) == change.to) else {
-            return readable.len() <= 1;
+            return readable.len() <= 1 && !self.follows_unknown_loss;
         };
-        let is_kept = |read: &Claims| edit.keeps_requirements(read, actual, kind_of, with_defaults);
+        let result = edit.apply(actual);
+        let is_kept = |read: &Claims| keeps_requirements(&edit.apply(read), actual, &result);
+        let widened = widened_part(actual, &result);
         readable.iter().all(|read| read.is_some_and(is_kept))
-            && !self.readmits_with_fewer_claims(actual, &edit.apply(actual), proposed)
+            && (widened.is_empty() || self.has_earlier_requirements(edit, &widened))
     }
 
     /// Selects policies by the sequence number until which they could be read. Returns `None` for each unknown one.
@@ -130,35 +156,31 @@ impl PolicyHistory {
         readable.map(|(digest, _)| self.claims.get(digest))
     }
 
-    /// Returns whether a kind of evidence returns without a claim that it last had. A proposer may not know that the kind
-    /// has been retired, because the host can let that happen just before the proposal arrives.
-    fn readmits_with_fewer_claims(&self, before: &Claims, after: &Claims, proposed: u64) -> bool {
-        let added = &kinds(after) - &kinds(before);
-        added.into_iter().any(|kind| {
-            let earlier = self
-                .readable_until
-                .iter()
-                .filter_map(|(digest, until)| Some((until, self.claims.get(digest)?)));
-            let last = earlier
-                .filter(|(_, claims)| kinds(claims).contains(&kind))
-                .max_by_key(|(until, _)| *until);
-            let retired = last.filter(|(until, _)| **until <= proposed);
-            retired.is_some_and(|(_, claims)| {
-                claims
-                    .keys()
-                    .any(|claim| kind_of(claim) == kind && !after.contains_key(claim))
+    /// Returns whether the part of the policy that `edit` has `widened` has every requirement that it would have under an
+    /// earlier policy. The host can let a requirement or a kind of evidence go just before the proposal arrives.
+    fn has_earlier_requirements(&self, edit: &PolicyEdit, widened: &Claims) -> bool {
+        let mut stricter = self.stricter.iter().filter_map(|digest| self.claims.get(digest));
+        self.readable_until
+            .keys()
+            .all(|digest| self.claims.contains_key(digest))
+            && stricter.all(|earlier| {
+                let admitted = kinds(earlier);
+                let mut expected = edit.apply(earlier);
+                expected.retain(|claim, _| admitted.contains(&kind_of(claim)));
+                !weakens(&expected, widened)
             })
-        })
     }
 }
 
 fn may_weaken(edit: &PolicyEdit, policy: Option<&Claims>) -> bool {
     let is_weakened = |policy: &Claims| weakens(policy, &edit.apply(policy));
-    match policy {
-        Some(policy) => is_weakened(policy),
-        // An unknown policy may admit containers, and so imply an endorser that an addition would replace.
-        None => edit.removes() || is_weakened(&Claims::from_iter([("x-ms-sevsnpvm-hostdata".to_owned(), json!([""]))])),
+    if let Some(policy) = policy {
+        return is_weakened(policy);
     }
+    // An addition can overwrite an unknown policy's booleans, and replace the endorser that its containers imply.
+    let added = edit.apply(&Claims::new()).into_iter();
+    let opposites = added.filter_map(|(claim, values)| Some((claim, json!([!values.get(0)?.as_bool()?]))));
+    edit.removes() || is_weakened(&opposites.chain([(HOST_DATA.to_owned(), json!([""]))]).collect())
 }
 
 fn kind_of(claim: &str) -> Option<&'static str> {

@@ -1,5 +1,6 @@
 //! The owner votes for every change, and another party chooses when each one passes.
 
+use attestation::claims::{LAUNCH_MEASUREMENT, NO_HOST_DATA};
 use protocol::consent::change_policy;
 
 use super::*;
@@ -52,6 +53,19 @@ fn tied_to(claims: &Value) -> DepositWorld {
     world
 }
 
+/// Checks the tie alone, for policies that the test's clean room does not meet.
+fn approval(world: &DepositWorld) -> Result<(), &'static str> {
+    let release = TiedRelease {
+        id: "active_k",
+        holder: "c",
+        contract: "c",
+        is_delegated: false,
+        clock: NOW,
+    };
+    let refusal = obstacle(&mut world.tx.clone(), release).unwrap();
+    refusal.map_or(Ok(()), |why| Err(why.code))
+}
+
 fn image(host_data: &str) -> Value {
     json!({ HOST_DATA: [host_data], DEBUG: [false] })
 }
@@ -88,6 +102,53 @@ fn d162_retired_kind_of_evidence_returns_only_with_all_its_claims() {
         agree(&mut world, "replace", &enclave());
         agree(&mut world, "add", &addition);
         assert_eq!(release(&world, "c"), expected);
+    }
+}
+
+#[test]
+fn d162_addition_that_was_meant_for_a_stricter_policy_admits_nothing_new() {
+    let guest = |measurement| json!({ LAUNCH_MEASUREMENT: [measurement] });
+    let host_data = |value| json!({ HOST_DATA: [value] });
+    let aged = |age| json!({ "nitro-pcr0": ["ab"], "nitro-age": [age] });
+    let other_enclave = json!({ "nitro-pcr0": ["cd"] });
+    for (read, unseen, addition, expected) in [
+        (host_data("old"), guest("m"), guest("n"), WITHHELD),
+        (image("old"), host_data("new"), host_data(GOOD), WITHHELD),
+        (aged(5), aged(60), other_enclave.clone(), WITHHELD),
+        (aged(60), aged(5), other_enclave, Ok(())),
+        (
+            json!({ HOST_DATA: ["old"], DEBUG: [true] }),
+            image("new"),
+            host_data(GOOD),
+            Ok(()),
+        ),
+        (image("old"), image("new"), host_data(GOOD), Ok(())),
+        (image("old"), host_data("new"), image(GOOD), Ok(())),
+        (image("old"), host_data("new"), host_data(NO_HOST_DATA), Ok(())),
+        (image("old"), host_data("new"), enclave(), Ok(())),
+    ] {
+        let mut world = tied_to(&read);
+        // Neither a further change nor a deposit shows that the proposer has seen the replacement.
+        agree(&mut world, "replace", &unseen);
+        agree(&mut world, "replace", &unseen);
+        world.put_tied("c");
+        agree(&mut world, "add", &addition);
+        assert_eq!(approval(&world), expected, "{addition} after {unseen}");
+    }
+}
+
+#[test]
+fn d162_policy_from_before_the_first_recorded_vote_may_have_been_stricter() {
+    for (verb, claims) in [
+        ("replace", image("new")),
+        ("remove", json!({ HOST_DATA: GOOD })),
+        ("add", json!({ DEBUG: [true] })),
+    ] {
+        let mut world = tied_world();
+        agree(&mut world, verb, &claims);
+        assert_eq!(approval(&world), Ok(()), "{verb}");
+        agree(&mut world, "add", &image(GOOD));
+        assert_eq!(release(&world, "c"), WITHHELD, "after {verb}");
     }
 }
 
