@@ -6,6 +6,7 @@
 
 mod ledgers;
 mod overtaken;
+mod unrecorded;
 
 use std::collections::BTreeSet;
 

@@ -23,9 +23,13 @@ use protocol::{
 };
 use serde_json::{Map, Value, json};
 
+use super::unrecorded;
 use crate::records::{self, PROPOSALS};
 
 type Claims = Map<String, Value>;
+
+/// Stands for the digest of a policy that cannot be derived.
+const UNKNOWN: &str = "unknown";
 
 /// Removes the policy changes that their voters did not approve from `votes`, which are a contract's votes since a deposit.
 /// `checked` are the digests of the policies that the depositor read. Returns whether a change was overtaken.
@@ -36,15 +40,16 @@ pub(super) fn discard(
     tx: &mut Tx,
     contract: &str,
     votes: &mut [RecordedVote],
-    checked: Option<&BTreeSet<String>>,
+    mut checked: Option<&BTreeSet<String>>,
 ) -> Result<bool> {
     if votes.iter().all(|recorded| recorded.vote.claims.is_empty()) {
         return Ok(false);
     }
-    let mut history = PolicyHistory::default();
-    let mut has_overtaken = false;
     // A proposal can have been overtaken before the deposit, so the earlier changes count too.
-    for recorded in policy_votes_since(tx, contract, 0).map_err(ApiError::internal)? {
+    let all_votes = policy_votes_since(tx, contract, 0).map_err(ApiError::internal)?;
+    let mut history = PolicyHistory::replay(&unrecorded::edits(tx, contract, &all_votes)?);
+    let mut has_overtaken = false;
+    for recorded in all_votes {
         let [change, scheduled @ ..] = recorded.vote.claims.as_slice() else {
             continue;
         };
@@ -53,18 +58,21 @@ pub(super) fn discard(
             .zip(tx.written(PROPOSALS, &recorded.proposal))
             .ok_or_else(|| ApiError::internal("the proposal of a policy change is missing"))?;
         let edit = PolicyEdit::new(contract, actions_in(&proposal));
-        let counted = votes.iter_mut().find(|vote| vote.seqno == recorded.seqno);
-        if history.current.is_none() {
-            // The policy starts empty, unless it is older than the records of votes.
-            let empty = change.from.is_none().then(|| claims_digest(&Claims::new()));
-            let initial = checked.filter(|_| counted.is_some()).into_iter().flatten().cloned();
-            history
-                .readable_until
-                .extend(initial.chain(empty).map(|digest| (digest, recorded.seqno)));
-        }
+        let counted = votes.iter_mut().find(|vote| vote.proposal == recorded.proposal);
+        // The first record may not name the policy before it, which is empty unless the depositor has read another.
+        let empty = (history.current.is_none() && change.from.is_none()).then(|| claims_digest(&Claims::new()));
+        let initial = checked
+            .take()
+            .filter(|_| counted.is_some())
+            .into_iter()
+            .flatten()
+            .cloned();
+        history
+            .readable_until
+            .extend(initial.chain(empty).map(|digest| (digest, recorded.seqno)));
         history.advance(&edit, change, scheduled.first(), recorded.seqno);
         let Some(counted) = counted else { continue };
-        if !history.is_as_voted(&edit, change, proposed.seqno) {
+        if !history.is_as_voted(&edit, change, proposed.seqno, recorded.seqno) {
             has_overtaken = true;
             counted.vote.claims.clear();
         } else if !edit.is_scheduled() {
@@ -78,8 +86,8 @@ pub(super) fn discard(
 /// A contract's policies, each identified by its digest.
 #[derive(Default)]
 struct PolicyHistory {
-    /// The policies that follow from the proposals. A custom constitution, or a change from before the votes were
-    /// recorded, leaves some unknown.
+    /// The policies that follow from the proposals. A custom constitution, or a replacement that was scheduled before
+    /// the votes were recorded, leaves some unknown.
     claims: BTreeMap<String, Claims>,
     current: Option<String>,
     /// A cancellation is not recorded, so this lasts until a later change shows that it has ended.
@@ -89,13 +97,31 @@ struct PolicyHistory {
     /// The policies whose successor lacked one of their requirements or kinds of evidence. Every other policy's
     /// claims and bounds live on in one of these, or in the current one.
     stricter: BTreeSet<String>,
-    /// Whether the latest change may have weakened an unknown policy.
-    is_unknown_loss: bool,
-    /// Whether that is true of any change before it.
-    follows_unknown_loss: bool,
+    /// The sequence number of the first change that may have weakened an unknown policy.
+    unknown_loss: Option<u64>,
 }
 
 impl PolicyHistory {
+    /// Derives the policies from the [`unrecorded`] edits, which have no digests.
+    fn replay(edits: &[(u64, PolicyEdit)]) -> Self {
+        let mut history = Self::default();
+        let mut policy = Some(Claims::new());
+        let digest = |policy: Option<&Claims>| policy.map_or_else(|| UNKNOWN.to_owned(), claims_digest);
+        for (seqno, edit) in edits {
+            let from = Some(digest(policy.as_ref()));
+            if edit.is_scheduled() {
+                // The next edit may have found either policy in force.
+                policy = None;
+            } else if edit.replaces() {
+                policy = Some(Claims::new());
+            }
+            policy = policy.map(|policy| edit.apply(&policy));
+            let to = digest(policy.as_ref());
+            history.advance(edit, &VotedChange { from, to }, None, *seqno);
+        }
+        history
+    }
+
     fn advance(&mut self, edit: &PolicyEdit, change: &VotedChange, scheduled: Option<&VotedChange>, seqno: u64) {
         let mut results = vec![Map::new(), edit.apply(&Map::new())];
         let bases: BTreeSet<_> = [&self.current, &self.scheduled, &change.from]
@@ -110,8 +136,9 @@ impl PolicyHistory {
         self.claims
             .extend(results.into_iter().map(|claims| (claims_digest(&claims), claims)));
         let has_unknown_base = bases.iter().any(|base| !self.claims.contains_key(base));
-        self.follows_unknown_loss |= self.is_unknown_loss;
-        self.is_unknown_loss = has_unknown_base && may_weaken(edit, None);
+        if edit.is_ambiguous() || (has_unknown_base && may_weaken(edit, None)) {
+            self.unknown_loss.get_or_insert(seqno);
+        }
         self.stricter.extend(bases.into_iter().filter(|base| {
             let policies = self.claims.get(base).zip(self.claims.get(&change.to));
             policies.is_none_or(|(before, after)| weakens(before, after) || !kinds(before).is_subset(&kinds(after)))
@@ -124,7 +151,7 @@ impl PolicyHistory {
     }
 
     /// Returns whether `change` is what the voters expected of the latest edit, whichever policy they read.
-    fn is_as_voted(&self, edit: &PolicyEdit, change: &VotedChange, proposed: u64) -> bool {
+    fn is_as_voted(&self, edit: &PolicyEdit, change: &VotedChange, proposed: u64, passed: u64) -> bool {
         if edit.replaces() {
             return !edit.is_ambiguous();
         }
@@ -140,10 +167,11 @@ impl PolicyHistory {
             .from
             .as_ref()
             .map_or(Some(&nothing), |from| self.claims.get(from));
-        let Some(actual) = actual.filter(|actual| claims_digest(&edit.apply(actual)) == change.to) else {
-            return readable.len() <= 1 && !self.follows_unknown_loss;
+        let applied = actual.map(|actual| (actual, edit.apply(actual)));
+        let Some((actual, result)) = applied.filter(|(_, result)| claims_digest(result) == change.to) else {
+            let has_known_loss = self.stricter.iter().any(|digest| self.claims.contains_key(digest));
+            return readable.len() <= 1 && !has_known_loss && self.unknown_loss.is_none_or(|loss| loss == passed);
         };
-        let result = edit.apply(actual);
         let is_kept = |read: &Claims| keeps_requirements(&edit.apply(read), actual, &result);
         let widened = widened_part(actual, &result);
         readable.iter().all(|read| read.is_some_and(is_kept))

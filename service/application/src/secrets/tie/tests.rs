@@ -74,6 +74,9 @@ fn pass(world: &mut DepositWorld, voter: &str, (id, text): &OpenProposal, time: 
         time,
     };
     record_policy_votes(&mut world.tx, &before, applied);
+    world
+        .tx
+        .put(records::PROPOSALS_INFO, id.clone(), r#"{"state":"Accepted"}"#);
     world.commit();
 }
 

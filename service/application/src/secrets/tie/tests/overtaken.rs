@@ -53,6 +53,18 @@ fn tied_to(claims: &Value) -> DepositWorld {
     world
 }
 
+/// Returns a service of 0.1, which records no votes.
+fn old_service_with(claims: &Value) -> DepositWorld {
+    let mut world = DepositWorld::before_upgrade();
+    agree(&mut world, "replace", claims);
+    world
+}
+
+fn upgrade(world: &mut DepositWorld) {
+    world.raise_level();
+    world.rekey();
+}
+
 /// Checks the tie alone, for policies that the test's clean room does not meet.
 fn approval(world: &DepositWorld) -> Result<(), &'static str> {
     let release = TiedRelease {
@@ -138,7 +150,7 @@ fn d162_addition_that_was_meant_for_a_stricter_policy_admits_nothing_new() {
 }
 
 #[test]
-fn d162_policy_from_before_the_first_recorded_vote_may_have_been_stricter() {
+fn d162_policy_that_no_proposal_explains_may_have_been_stricter() {
     for (verb, claims) in [
         ("replace", image("new")),
         ("remove", json!({ HOST_DATA: GOOD })),
@@ -153,11 +165,106 @@ fn d162_policy_from_before_the_first_recorded_vote_may_have_been_stricter() {
 }
 
 #[test]
-fn d162_policy_from_before_the_first_recorded_vote_counts_as_read() {
+fn d162_policy_that_no_proposal_explains_counts_as_read() {
     let mut world = tied_world();
     let addition = open(&mut world, "add", &harmless());
     agree(&mut world, "replace", &enclave());
     pass_at(&mut world, &addition, NOW);
+    assert_eq!(release(&world, "c"), WITHHELD);
+}
+
+#[test]
+fn d162_holds_wherever_the_upgrade_from_0_1_falls() {
+    for order in [
+        "propose replace upgrade",
+        "propose upgrade replace",
+        "replace propose upgrade",
+        "replace upgrade propose",
+        "upgrade propose replace",
+        "upgrade replace propose",
+    ] {
+        for (addition, expected) in [(harmless(), WITHHELD), (image(GOOD), Ok(()))] {
+            let mut world = old_service_with(&image("old"));
+            let mut proposal = None;
+            for step in order.split(' ') {
+                match step {
+                    "propose" => proposal = Some(open(&mut world, "add", &addition)),
+                    "replace" => agree(&mut world, "replace", &enclave()),
+                    _ => upgrade(&mut world),
+                }
+            }
+            world.put_tied("c");
+            pass_at(&mut world, &proposal.unwrap(), NOW);
+            assert_eq!(release(&world, "c"), expected, "{addition} after {order}");
+        }
+    }
+}
+
+#[test]
+fn d162_replacement_that_0_1_scheduled_may_have_lost_a_requirement() {
+    let mut world = old_service_with(&image("old"));
+    agree(&mut world, "schedule", &enclave());
+    let proposal = open(&mut world, "add", &json!({ "nitro-pcr0": ["cd"] }));
+    pass_at(&mut world, &proposal, LATER);
+    upgrade(&mut world);
+    agree(&mut world, "add", &json!({ "nitro-pcr0": ["ef"] }));
+    world.put_tied("c");
+    agree(&mut world, "add", &harmless());
+    assert_eq!(release(&world, "c"), WITHHELD);
+    agree(&mut world, "replace", &image(GOOD));
+    assert_eq!(release(&world, "c"), Ok(()));
+}
+
+#[test]
+fn image_updates_of_a_policy_from_0_1_stay_approved() {
+    let mut world = old_service_with(&image("first"));
+    agree(&mut world, "add", &json!({ HOST_DATA: "second" }));
+    let (rejected, _) = open(&mut world, "replace", &enclave());
+    world
+        .tx
+        .put(records::PROPOSALS_INFO, rejected, r#"{"state":"Rejected"}"#);
+    add_host(&mut world, OWNER, "another contract", "other");
+    upgrade(&mut world);
+    world.put_tied("c");
+    for (verb, host_data) in [
+        ("add", GOOD),
+        ("remove", "first"),
+        ("add", "third"),
+        ("remove", "second"),
+    ] {
+        agree(&mut world, verb, &json!({ HOST_DATA: host_data }));
+        assert_eq!(release(&world, "c"), Ok(()), "{verb} {host_data}");
+    }
+}
+
+#[test]
+fn d162_replacement_that_is_scheduled_with_an_addition_may_lose_a_requirement() {
+    let mut empty = world();
+    for (name, _) in empty.tx.entries(&policy_table("c")) {
+        empty.tx.remove(&policy_table("c"), name);
+    }
+    for mut world in [empty, tied_to(&image("old"))] {
+        let changes = [change("schedule", &enclave()), change("add", &image("new"))];
+        let proposal = propose(&mut world, "set_clean_room_policy", &changes);
+        pass_at(&mut world, &proposal, NOW);
+        let proposal = open(&mut world, "add", &json!({ "nitro-pcr0": ["cd"] }));
+        pass_at(&mut world, &proposal, LATER);
+        world.put_tied("c");
+        agree(&mut world, "add", &harmless());
+        assert_eq!(release(&world, "c"), WITHHELD);
+    }
+}
+
+#[test]
+fn d162_change_that_its_proposal_does_not_explain_may_lose_a_requirement() {
+    let mut world = tied_to(&json!({ HOST_DATA: ["old"] }));
+    let action = ("set_clean_room_policy", change("add", &json!({ HOST_DATA: ["new"] })));
+    decide(&mut world, FOUNDER, action, |tx| {
+        tx.remove(&policy_table("c"), HOST_DATA);
+        tx.put(&policy_table("c"), "nitro-pcr0", r#"["ab"]"#);
+    });
+    world.put_tied("c");
+    agree(&mut world, "add", &harmless());
     assert_eq!(release(&world, "c"), WITHHELD);
 }
 
@@ -230,7 +337,7 @@ fn d162_removal_cannot_hide_behind_an_addition() {
 }
 
 #[test]
-fn d162_any_removal_may_weaken_a_policy_from_before_the_first_recorded_vote() {
+fn d162_any_removal_may_weaken_a_policy_that_no_proposal_explains() {
     let mut world = tied_world();
     agree(&mut world, "add", &json!({ HOST_DATA: [GOOD, "one"] }));
     agree(&mut world, "add", &json!({ HOST_DATA: "two" }));
