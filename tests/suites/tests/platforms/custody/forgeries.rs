@@ -108,6 +108,8 @@ fn d80_forged_origins_convince_neither_clients_nor_audits() -> Result<()> {
 fn recovery_discards_writes_that_were_added_to_the_last_signature() -> Result<()> {
     isolated(async |host| {
         let mut strict = StrictService::found(&host).await?;
+        // The last signature will be discarded, so an earlier one must cover the opening of the service.
+        strict.add_member().await?;
         strict.service.node.stop().await?;
         let mut node = strict.recovering_node(strict.launcher(OLD))?;
         let original = strict.service.node.ledger();
