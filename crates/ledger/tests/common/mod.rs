@@ -114,8 +114,7 @@ pub fn open_share(name: &str, member: &str, share: &str) -> Share {
     unreachable!()
 }
 
-/// Returns the step between the byte offsets to test: `sampled` by default, or 1 if `EVERY_BYTE=1` is set, which takes
-/// minutes.
+/// Returns the step between the byte offsets to test: `sampled` by default, or 1 if `EVERY_BYTE=1` is set.
 pub fn stride(sampled: usize) -> usize {
     if std::env::var_os("EVERY_BYTE").is_some() {
         1

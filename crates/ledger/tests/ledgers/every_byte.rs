@@ -1,7 +1,7 @@
 //! Modifies every byte of a ledger and checks that each change is detected at the right position. The few bytes that no
 //! signature covers are listed as exceptions.
 //!
-//! By default, only a sample of the offsets is tested. Set `EVERY_BYTE=1` to test them all, which takes minutes.
+//! By default, only a sample of the offsets is tested. Set `EVERY_BYTE=1` to test them all.
 
 use std::{collections::BTreeSet, io::Cursor, path::Path};
 
