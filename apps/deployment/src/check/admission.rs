@@ -2,8 +2,7 @@
 
 use std::collections::BTreeSet;
 
-pub(crate) use attestation::claims::LAUNCH_MEASUREMENT;
-pub(crate) use attestation::claims::{HOST_DATA, NO_HOST_DATA};
+pub(crate) use attestation::claims::{HOST_DATA, LAUNCH_MEASUREMENT, NO_HOST_DATA};
 use attestation::{
     EvidenceKind,
     claims::{UVM_FEED, UVM_ISSUER},
